@@ -48,6 +48,9 @@ may_yield must_check int client_write_alone(struct client_file *file, uint64_t o
 /* Is it known, without asking, that the inode has none of what this flag says: ATTR_ACL,
  * ATTR_ACL_NEW, ATTR_CAPABLE, ATTR_LABELS? */
 bool client_lacks(struct client *client, uint64_t ino, uint32_t flag);
+/* For how long may the adapter still keep what it knows of the inode? Until then it is told of a
+ * change. 0: not at all. */
+uint64_t client_keep_left_ns(struct client *client, uint64_t ino);
 /* For an adapter that takes a new modification time for a sign that its pages are old: if all
  * changes since it was told the last one were this client's, tell that one again. */
 void client_hide_own_writes(const struct client *client, struct wire_attr *attr);
@@ -101,6 +104,8 @@ bool client_read_counts(const struct client_file *file);
 void client_read_elsewhere(struct client_file *file);
 /* Has another file of its inode been opened here for that use? */
 bool client_file_beside(const struct client_file *file, enum client_use use);
+/* Is the file or directory open here? */
+bool client_is_open(struct client *client, uint64_t ino);
 /* How many files of the inode are open here for that use? */
 uint32_t client_uses(struct client *client, uint64_t ino, enum client_use use);
 /* Can a program store into mapped pages of the inode? */

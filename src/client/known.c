@@ -588,6 +588,19 @@ bool client_lacks(struct client *client, uint64_t ino, uint32_t flag)
            env_now_ns() < until_ns(client, ino, row->flags & ATTR_LEASED, row->asked_ns, WHOLE);
 }
 
+/* A later lease of an open file counts only if it is of the same state: there may be a gap. */
+uint64_t client_keep_left_ns(struct client *client, uint64_t ino)
+{
+    const struct client_state *row = &client->told[hash_u64(ino) % CLIENT_STATES];
+    const struct client_inode *inode = client_inode_find(client, ino);
+    if (row->ino != ino)
+        return 0;
+    const uint64_t told_ns = keep_ns(client, ino, row->flags & ATTR_LEASED, row->asked_ns);
+    if (!inode || !known_told(inode))
+        return told_ns;
+    return MAX(told_ns, keep_ns(client, ino, inode->attr.flags & ATTR_LEASED, inode->attr_at_ns));
+}
+
 void known_forget_pages(struct client *client, uint64_t ino)
 {
     struct client_state *row = &client->held[hash_u64(ino) % CLIENT_STATES];

@@ -139,6 +139,12 @@ bool client_file_beside(const struct client_file *file, enum client_use use)
     return file->inode->uses[use] > (file->use == use);
 }
 
+bool client_is_open(struct client *client, uint64_t ino)
+{
+    const struct client_inode *inode = client_inode_find(client, ino);
+    return inode && inode->files > 0;
+}
+
 uint32_t client_uses(struct client *client, uint64_t ino, enum client_use use)
 {
     const struct client_inode *inode = client_inode_find(client, ino);

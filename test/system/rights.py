@@ -214,6 +214,38 @@ def moved_lists(demo, other):
     check(not wrong, f"these went by the old list: {wrong}")
 
 
+def open_lists(demo, other):
+    """getxattr by a descriptor asks for no attributes. It must not give a list whose lease has ended."""
+    def list_of(fd):
+        try:
+            return os.getxattr(fd, name)
+        except OSError as error:
+            return error.strerror
+    name, held = "system.posix_acl_access", {}
+    old, new = (acl((1, 7, 0), (2, 7, uid), (4, 0, 0), (16, 7, 0), (32, 0, 0)) for uid in (STRANGER, MEMBER))
+    for kills in (False, True):
+        for make in (os.mkdir, os.mknod):
+            for had in ("none", "asked-before", "asked-after"):
+                case = f"open-{make.__name__}-{had}-{kills}"
+                make(f"{other}/{case}")
+                if had != "none":
+                    os.setxattr(f"{other}/{case}", name, old)
+                if had == "asked-before":
+                    os.getxattr(f"{demo.mnt}/{case}", name)
+                held[case] = os.open(f"{demo.mnt}/{case}", os.O_RDONLY)
+                if had != "asked-before":
+                    list_of(held[case])
+        if kills:
+            os.kill(demo.mount_pid(), signal.SIGKILL)
+        time.sleep(LEASE_S)  # the end of a lease is no event
+        for case in held:
+            os.setxattr(f"{other}/{case}", name, new)
+        wrong = [case for case, fd in held.items() if list_of(fd) != os.getxattr(f"{other}/{case}", name)]
+        check(not wrong, f"these gave the old list: {wrong}")
+        while held:
+            os.close(held.popitem()[1])
+
+
 def owners(a, b):
     """Whom the other mount has made the owner may at once do what owners may, also by a name that
     this mount's kernel knows."""
@@ -329,6 +361,7 @@ def test():
         team(demo.mnt, other)
         lists(demo.mnt, other)
         moved_lists(demo, other)
+        open_lists(demo, other)
         owners(demo.mnt, other)
         replaced(demo.mnt, other)
         without_kernel(demo, demo.mnt)

@@ -31,6 +31,8 @@ struct fuse_acls {
 may_yield uint64_t fuse_acl_asked(struct fuse_request *request, uint32_t flag);
 /* The answer to that question is ENODATA. */
 void fuse_acl_absent(const struct fuse_request *request, uint64_t turn);
+/* A file or directory has been opened here. */
+void fuse_acl_watch(struct fuse_front *front, uint64_t ino);
 /* May the kernel have an ACL that is older than these attributes? Call before it gets them. */
 bool fuse_acl_is_old(const struct fuse_front *front, const struct wire_attr *attr);
 /* If so, have it forget that. True: it has the inode, so it drops the attributes of this request's

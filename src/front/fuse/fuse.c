@@ -492,6 +492,7 @@ void fuse_front_init(struct fuse_front *front, struct client *client,
     list_init(&front->stores);
     list_init(&front->probes);
     list_init(&front->visits);
+    htable_init(&front->acl_watches);
     fuse_inodes_init(front);
     list_init(&front->latch_waiters);
     waitq_init(&front->dropped);

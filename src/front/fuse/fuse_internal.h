@@ -127,8 +127,9 @@ struct fuse_front {
     struct list probes;   /* questions for a page (notify.c) */
     uint64_t last_probe;
     struct fuse_through through;
-    struct list visits; /* visit.c, */
-    uint64_t secret[2]; /* and what their names have in them */
+    struct htable acl_watches; /* acls.c */
+    struct list visits;        /* visit.c, */
+    uint64_t secret[2];        /* and what their names have in them */
     uint32_t readers;
     uint32_t serving;                           /* fibers of requests */
     struct fuse_device *devices[FUSE_CHANNELS]; /* by channel */

@@ -35,6 +35,7 @@ static uint32_t files_restore(struct fuse_front *front)
         row->file = client_file_restore(front->client, &kept->opened);
         if (client_file_access(row->file) & META_WRITES)
             client_latch(front->client, kept->opened.ino, true); /* latch.c */
+        fuse_acl_watch(front, kept->opened.ino);
         count++;
     }
     fuse_holds_resume(front);

@@ -106,6 +106,7 @@ static void open_encode(struct fuse_front *front, struct client_file *file, uint
         client_file_use(file, mode == O_RDONLY ? CLIENT_USE_READ : CLIENT_USE_WRITE);
     }
     share_opened(front->share, file);
+    fuse_acl_watch(front, client_file_ino(file));
     if (flags & O_NOATIME)
         client_file_quiet(file);
     if (client_pages_same(file) && !read_again(file, mode))
@@ -295,6 +296,7 @@ int fuse_op_opendir(struct fuse_request *request)
     struct client_file *file = client_open_dir(request->front->client, request->head.nodeid);
     struct fuse_open_out out = {.fh = fuse_handle_add(&request->front->handles, file)};
     fuse_keep_file(request, &out);
+    fuse_acl_watch(request->front, request->head.nodeid);
     int result = fuse_reply(request, &out, sizeof out);
     return result < 0 ? open_undo(request, out.fh, result) : 0;
 }
