@@ -171,7 +171,7 @@ struct client_inode {
     uint32_t no_times_files; /* of those for writing: client_file_no_times */
     uint32_t viewing_files;  /* that programs can map, and cannot store into; also for direct I/O */
     uint32_t running_files;  /* open with META_EXECS */
-    uint32_t opens_to_write, opens_to_run; /* OPENs under way with META_WRITES, META_EXECS */
+    uint32_t opens_to_write, opens_to_run, opens_denied; /* under way; client_is_in_use */
     struct client_held held;
     struct client_behind behind;
     uint32_t small_writes;         /* since it was opened */

@@ -171,6 +171,22 @@ void client_file_attr(const struct client_file *file, struct wire_attr *ret_attr
         ret_attr->flags |= ATTR_NAME_LEASED;
 }
 
+/* A server may have heard meanwhile that this open does not count (client_is_in_use). Then another
+ * client may have got one that excludes it, so the server judges it again. */
+static may_yield int call_open(const struct client_inode *inode, const struct client_cred *cred,
+                               struct meta_call *meta)
+{
+    for (;;) {
+        const uint32_t denied = inode->opens_denied;
+        const int result = meta_call(inode->client, cred, meta);
+        if (result < 0 || !(meta->req.flags & META_BY_PROGRAM) || inode->opens_denied == denied ||
+            PLANT(CLIENT_DENIED_OPEN_STANDS))
+            return result;
+        meta_call_fini(meta);
+        meta->req.flags |= META_RETRY;
+    }
+}
+
 static may_yield int open_file(struct client *client, const struct client_cred *cred, uint64_t ino,
                                struct client_file **ret_file)
 {
@@ -190,7 +206,9 @@ static may_yield int open_file(struct client *client, const struct client_cred *
     uint64_t asked_ns = env_now_ns();
     meta.req.open_id = kept_open_id(client);
     kept_note_open(ino, meta.req.open_id); /* P8 in kept.c */
-    result = meta_call(client, cred, &meta);
+    result = PLANT(CLIENT_OPEN_OVERTAKEN)
+                 ? meta_call(client, cred, &meta)
+                 : call_open(client_inode_find(client, ino), cred, &meta); /* the caller holds it */
     const struct wire_attr *attr = &meta.rep.attr;
     if (result == 0 &&
         (!meta.rep.attr_valid || attr->ino != ino || meta.tail.bytes > META_INLINE_MAX))
@@ -240,12 +258,14 @@ int client_open(struct client *client, const struct client_cred *cred, uint64_t 
 bool client_is_in_use(struct client *client, uint64_t ino, bool runs)
 {
     uint32_t close_turns = CLOSE_TURNS, open_turns = runs ? 2 * CLOSE_TURNS : CLOSE_TURNS;
-    const struct client_inode *inode;
+    struct client_inode *inode;
     while ((inode = client_inode_find(client, ino)) != NULL) {
         const bool is_open = runs ? inode->running_files : inode->writing_files;
         const bool opens = runs ? inode->opens_to_run : inode->opens_to_write;
-        if (is_open ? close_turns-- == 0 : !opens || open_turns-- == 0)
+        if (is_open ? close_turns-- == 0 : !opens || open_turns-- == 0) {
+            inode->opens_denied += !is_open && opens;
             return is_open;
+        }
         fiber_sleep(CLOSE_TURN_NS);
     }
     return false;

@@ -155,8 +155,8 @@ may_yield must_check int op_check_open(struct meta_op *op, uint64_t ino,
                                        const struct disk_inode *row, uint32_t needs);
 /* Has another client an open of the inode that excludes this request (META_BY_PROGRAM)? */
 bool op_may_be_busy(const struct meta_op *op, uint64_t ino);
-/* Ask such clients about the request's inode. The caller holds no locks. 0: there are none. 1: they
- * have closed it, or are gone. -ETXTBSY, -ERR_NOT_PRIMARY. */
+/* Ask such clients about the request's inode. The caller holds no locks. 0: there are none. 1: so
+ * it is after a wait. -ETXTBSY, -ERR_NOT_PRIMARY. */
 may_yield must_check int op_check_busy(struct meta_op *op);
 /* Who asks, as his key numbers users and groups (op_caller.c). The request is decoded. */
 void op_take_caller(struct meta_op *op);

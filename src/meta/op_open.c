@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <sys/stat.h>
 
+#include "base/plant.h"
 #include "data/cap.h"
 #include "map/rights.h"
 #include "meta/clone.h"
@@ -201,10 +202,17 @@ bool op_may_be_busy(const struct meta_op *op, uint64_t ino)
            meta_open_sessions(op->mg, ino, op->req->session, rival | META_BY_PROGRAM, &session, 1);
 }
 
+/* A new primary first gives the others time to register their files again. */
 int op_check_busy(struct meta_op *op)
 {
+    const bool is_early =
+        rival_access(op) && strangers_left(op->mg, op->req->session) && !PLANT(META_BUSY_UNAWAITED);
+    if (is_early)
+        fiber_sleep_until(op->mg->strangers_ns);
+    if (op->mg->dead)
+        return -ERR_NOT_PRIMARY;
     if (!op_may_be_busy(op, op->req->ino))
-        return 0;
+        return is_early;
     const bool used = recall_is_in_use(op->mg, op->req->ino, op->req->session, rival_access(op));
     return op->mg->dead ? -ERR_NOT_PRIMARY : used ? -ETXTBSY : 1;
 }

@@ -3,7 +3,8 @@
  * writing there is not run: ETXTBSY. A close counts at once (meta/op_open.c).
  * Method: two clients without a kernel open one file in each order. Gateways, which do
  * not say META_BY_PROGRAM, neither hinder nor are hindered. Then they open it at nearly the same
- * moment. Virtual time; arguments: seeds. */
+ * moment. Last, a third client has the file running, and dies, or is slow to find a new primary.
+ * Virtual time; arguments: seeds. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -20,6 +21,8 @@ struct run {
     struct client *two;
     struct client *gateway;
     uint64_t ino;
+    uint32_t primary; /* of the file; from 0 */
+    bool has_tried;
     bool done;
     const char *failed;
     int error;
@@ -131,11 +134,71 @@ static void workload(void *arg)
     run->done = true;
 }
 
+/* ---- a third client -------------------------------------------------------------------------- */
+
+static void start_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct map_client *map;
+    struct client *client = cluster_client(&run->cluster, &map);
+    struct client_file *file;
+    CHECK(client_open(client, &(struct client_cred){.access = RUNS}, run->ino, &file));
+    run->primary =
+        cluster_index_of(&run->cluster, map_view_of_ino(map_client_view(map), run->ino)->primary);
+    fiber_sleep(100 * NS_PER_MS); /* the group's rows name it */
+    run->done = true;
+}
+
+/* It has died. The writer's open waits for it, for longer than its client is waited for. */
+static void slow_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct opener two[] = {{run->two, run->ino, WRITES, 10 * NS_PER_MS, NULL, 0},
+                           {run->one, run->ino, RUNS, 50 * NS_PER_MS, NULL, 0}};
+    const uint32_t winners = race(run, two, ARRAY_COUNT(two));
+    EXPECT(winners == 1 || winners == 2);
+    run->done = true;
+}
+
+static void failover_fiber(void *arg)
+{
+    struct run *run = arg;
+    CHECK(try(run, OPEN, META_READS));
+    run->done = true;
+}
+
+static void refused_fiber(void *arg)
+{
+    struct run *run = arg;
+    EXPECT(try(run, OPEN, WRITES) == -ETXTBSY);
+    run->has_tried = true;
+}
+
+static void meet_a_third(struct run *run, struct sim_node *host)
+{
+    struct cluster *cluster = &run->cluster;
+    struct sim_node *dying = cluster_host(cluster, 2), *late = cluster_host(cluster, 3);
+    RUN_ON(dying, start_fiber);
+    sim_node_crash(dying);
+    RUN_ON(host, slow_fiber);
+    RUN_ON(late, start_fiber);
+    cluster_cut_off(cluster, late, true);
+    cluster_crash(cluster, run->primary);
+    RUN_ON(host, failover_fiber);
+    reactor_spawn(sim_node_reactor(host), "refused", refused_fiber, run);
+    (void)cluster_run_until_set(cluster->sim, &run->has_tried, 20 * NS_PER_MS);
+    cluster_cut_off(cluster, late, false);
+    EXPECT(cluster_run_until_set(cluster->sim, &run->has_tried, 10 * NS_PER_S));
+}
+
 static bool run_seed(uint64_t seed, bool asked)
 {
     struct run *run = calloc(1, sizeof *run);
     cluster_start(&run->cluster, seed, 3, 2);
-    RUN_ON(sim_node_new(run->cluster.sim, "10.0.0.100"), workload);
+    struct sim_node *host = cluster_host(&run->cluster, 1);
+    RUN_ON(host, workload);
+    if (!run->failed)
+        meet_a_third(run, host);
     const bool passed = !run->failed;
     if (asked || !passed)
         printf("seed %llu: %s %s %s\n", (unsigned long long)seed, passed ? "ok" : "FAILED",
