@@ -71,8 +71,9 @@ struct client_cred {
     /* A change of names may fail with -ERR_CROSSED. The caller then lets go of the directories, so
      * that names can be forgotten there, and begins anew. */
     bool yields;
-    bool passes; /* of a split directory only the rights are needed: attr has ATTR_SPLIT then */
-    bool echoes; /* the same, but with times and links that may be a moment old (shards.c) */
+    uint64_t victim; /* it does so if rmdir or rename would not remove this directory; 0: any */
+    bool passes;     /* of a split directory only the rights are needed: attr has ATTR_SPLIT then */
+    bool echoes;     /* the same, but with times and links that may be a moment old (shards.c) */
     /* Of what is made: a directory's default ACL may count instead of the umask; label as of
      * META_VERB_LABEL, borrowed, or nothing. */
     uint32_t umask;

@@ -45,7 +45,8 @@ int client_rmdir(struct client *client, const struct client_cred *cred, uint64_t
     int result = name_check(name);
     if (result < 0)
         return result;
-    struct meta_call meta = {.type = RPC_RMDIR, .req.ino = dir, .name = name};
+    struct meta_call meta = {
+        .type = RPC_RMDIR, .req = {.ino = dir, .change = cred->victim}, .name = name};
     result = meta_call_plain(client, cred, &meta);
     known_forget_other_dirs(client, dir);
     return result;
@@ -63,7 +64,7 @@ int client_rename(struct client *client, const struct client_cred *cred,
         return result;
     struct meta_call meta = {
         .type = RPC_RENAME,
-        .req = {.ino = from->dir, .ino2 = to->dir, .flags = flags},
+        .req = {.ino = from->dir, .ino2 = to->dir, .flags = flags, .change = cred->victim},
         .name = from->name,
         .name2 = to->name,
     };

@@ -114,9 +114,11 @@ META_VERB(READLINK, readlink, 47, READ, 0)
 META_VERB(LINK, link, 48, CHANGE, META_VERB_NAME)
 /* ino dir, name -> nothing */
 META_VERB(UNLINK, unlink, 49, CHANGE, META_VERB_NAME | META_VERB_FREEING)
-/* ino dir, name -> nothing */
+/* ino dir, name, change = the directory that the caller takes for removed then, or 0 -> nothing.
+ * With META_YIELDS: -ERR_CROSSED if the name does not lead there. */
 META_VERB(RMDIR, rmdir, 50, CHANGE, META_VERB_NAME | META_VERB_FREEING)
-/* ino dir, name, ino2 = target dir, name2, META_RENAME_ flags -> nothing */
+/* ino dir, name, ino2 = target dir, name2, META_RENAME_ flags -> nothing.
+ * change: as for RMDIR, of name2. */
 META_VERB(RENAME, rename, 51, CHANGE, META_VERB_NAME | META_VERB_NAME2 | META_VERB_FREEING)
 /* ino, META_OPEN [open_id], META_WANT_DATA, META_PAGES, access = META_READS, _WRITES, _EXECS, age
  * -> attr, open_id [inline data]. -EACCES, or -ESTALE: the kernel has to judge anew

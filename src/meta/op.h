@@ -208,6 +208,12 @@ static inline bool op_is_refusal(const struct meta_op *op, int result)
 {
     return !op->blind && (result == -EACCES || result == -EPERM);
 }
+/* Would the caller take a directory for removed that is not at this name? 0, -ERR_CROSSED. */
+static inline int op_check_victim(const struct meta_op *op, const struct txn_dentry *dentry)
+{
+    const bool names_one = (op->req->flags & META_YIELDS) && op->req->change != 0;
+    return names_one && op->req->change != dentry->row.ino ? -ERR_CROSSED : 0;
+}
 /* Lock the request's name and its directory. Errors of op_lock_dir. With a refusal both outputs are
  * set, because errors about the name take precedence. */
 may_yield must_check int op_lock_name(struct meta_op *op, struct meta_txn *txn,

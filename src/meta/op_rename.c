@@ -324,6 +324,8 @@ may_yield int op_rename(struct meta_op *op, struct meta_txn *txn)
     if (rename.moved == rename.target)
         return 0; /* two names of one file, or one name: nothing happens */
     result = check_target(&rename);
+    if (result == 0)
+        result = op_check_victim(op, rename.to);
     if (result < 0)
         return result;
     if (rename.target && rename.target->row.nlink == 0)

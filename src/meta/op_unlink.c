@@ -87,6 +87,8 @@ may_yield int op_rmdir(struct meta_op *op, struct meta_txn *txn)
 {
     struct victim victim;
     int result = find_victim(op, txn, true, &victim);
+    if (result == 0)
+        result = op_check_victim(op, victim.dentry);
     if (result < 0)
         return result;
     struct txn_inode *inode = victim.inode;

@@ -18,8 +18,10 @@ import time
 
 import cluster
 from cluster import Cluster, check, note
+from forks import await_sleep, end, start, stopped
 
 THREADS, HELD, JOBS, CLONE_FS = 6, 4, 1000, 0x200
+REST_S = 2.2  # LEASE_REST_NS
 LOCAL_ERRORS = {"ENOENT", "EEXIST", "ENOTEMPTY", "EINVAL"}
 
 
@@ -108,6 +110,31 @@ def removed(here, there):
         check(os.fstat(pipe.fileno()).st_nlink == 0, "a removed pipe has no links")
 
 
+def spared(demo, there):
+    """A call has found a directory that it is to remove. Another mount moves that away before the request is served."""
+    top, held, callers = f"{demo.mnt}/spared", [], []
+    calls = {"rmdir": lambda at: os.rmdir(f"{at}/old"), "rename": lambda at: os.rename(f"{at}/new", f"{at}/old")}
+    for name in calls:
+        for below in ("old", "new"):
+            os.makedirs(f"{there}/spared/{name}/{below}")
+    os.listdir(top)
+    time.sleep(REST_S)  # this mount gets leases, so the calls send nothing before their change
+    for name in calls:
+        held.append(os.open(f"{top}/{name}/old", os.O_PATH))
+        os.stat(f"{top}/{name}/new"), os.stat(f"{top}/{name}")
+    with stopped(demo.mount_pid()):
+        for name, call in calls.items():
+            callers.append(start(lambda: call(f"{top}/{name}")))
+            await_sleep(callers[-1])
+        for name in calls:
+            os.rename(f"{there}/spared/{name}/old", f"{there}/spared/{name}/kept")
+        os.mkdir(f"{there}/spared/rmdir/old")
+    for name, caller, fd in zip(calls, callers, held):
+        end(caller, name)
+        check(outcome(os.mkdir, "alive", dir_fd=fd) == "ok", f"after {name}, the directory that has moved is taken for removed")
+        os.close(fd)
+
+
 def replaced_link(pool, here, there):
     """As programs are deployed."""
     def replace(top):
@@ -143,7 +170,7 @@ def claimed(pool, here, there):
     check(set(counts) == {("ENOENT", "ok")}, f"one mount gets each directory: {counts}")
 
 
-def storm(top, end):
+def storm(top, until):
     counts, held = collections.Counter(), collections.deque()
     check(ctypes.CDLL(None).unshare(CLONE_FS) == 0, "a working directory of its own")
     os.chdir(top)
@@ -163,7 +190,7 @@ def storm(top, end):
     def move(name):
         os.rename(name, path())
 
-    while time.monotonic() < end:
+    while time.monotonic() < until:
         call = random.choice([move] * 4 + [os.mkdir, os.rmdir, os.stat, os.listdir, os.chdir, hold])
         counts[call.__name__, outcome(call, path())] += 1
     for fd in held:
@@ -186,11 +213,12 @@ def test():
         for scene in (moved, passed_through, removed):
             scene(demo.mnt, other)
         next_daemon(demo, other)
+        spared(demo, other)
         replaced_link(pool, demo.mnt, other)
         claimed(pool, demo.mnt, other)
         turned_over(demo, other)
-        end = time.monotonic() + (float(sys.argv[1]) if sys.argv[1:] else 6)
-        counts = sum(pool.map(storm, [demo.mnt, other] * (THREADS // 2), [end] * THREADS), collections.Counter())
+        until = time.monotonic() + (float(sys.argv[1]) if sys.argv[1:] else 6)
+        counts = sum(pool.map(storm, [demo.mnt, other] * (THREADS // 2), [until] * THREADS), collections.Counter())
         wrong = {what: count for what, count in counts.items() if what[1] not in LOCAL_ERRORS | {"ok"}}
         check(not wrong, f"of {sum(counts.values())} calls: {wrong}")
         one, two = tree(demo.mnt), tree(other)

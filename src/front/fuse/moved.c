@@ -42,8 +42,9 @@
  *
  * After rmdir, or a rename over a directory, the kernel takes the directory that it had there for
  * removed (S_DEAD). It shows no names in it from then on, and makes none. But another mount may
- * have moved that directory away just before. So whoever finds it again gets a stand-in, until the
- * kernel has forgotten the dead node.
+ * have moved that directory away just before. So a first try names the directory, and the server
+ * refuses it then. If it happens in a second try, whoever finds the directory again gets a
+ * stand-in, until the kernel has forgotten the dead node.
  *
  * Limits. Threads outside of the mount's pid namespace all have number 0 and count as one. Threads
  * whose numbers share a place may displace each other's row. A mkdir may get ESTALE in place of
@@ -53,7 +54,7 @@
 #include <sys/stat.h>
 
 #include "base/plant.h"
-#include "front/fuse/fuse_internal.h"
+#include "front/fuse/root.h"
 
 #define TRY_NS      NS_PER_S         /* the second try follows at once, */
 #define LOCKED_NS   (60 * NS_PER_S)  /* or when others have let go of the directories */
@@ -307,6 +308,12 @@ struct fuse_victims fuse_victims_at(const struct fuse_request *request,
     const bool is_own =
         found->thread == request->head.pid && found->place == fuse_hash_place(place);
     return (struct fuse_victims){{dir ? dir->node : 0, is_own ? found->node : 0}};
+}
+
+void fuse_victims_name(struct fuse_request *request, const struct fuse_victims *victims)
+{
+    const uint64_t node = victims->nodes[1] ? victims->nodes[1] : victims->nodes[0];
+    request->cred.victim = node ? fuse_ino_of(request->front, node) : 0;
 }
 
 void fuse_victims_die(struct fuse_front *front, const struct fuse_victims *victims)

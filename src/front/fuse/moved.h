@@ -54,9 +54,12 @@ int fuse_change_ends(struct fuse_request *request, const struct client_place *fr
                      const struct client_place *to, int result);
 /* The change has just ended with -ERR_CROSSED, and is a rename with RENAME_NOREPLACE. */
 void fuse_expect_no_replace(const struct fuse_request *request, const struct client_place *from);
-/* Before a request that removes or replaces what is at the place; and after it has succeeded. */
+/* Before a request that removes or replaces what is at the place. */
 struct fuse_victims fuse_victims_at(const struct fuse_request *request,
                                     const struct client_place *place);
+/* Have the request's first try refused, if that is no longer there. */
+void fuse_victims_name(struct fuse_request *request, const struct fuse_victims *victims);
+/* The request has succeeded. */
 void fuse_victims_die(struct fuse_front *front, const struct fuse_victims *victims);
 /* Before a request is served. */
 may_yield void fuse_moved_sees(const struct fuse_request *request);

@@ -163,6 +163,7 @@ int fuse_op_rmdir(struct fuse_request *request)
     const struct fuse_victims victims =
         fuse_victims_at(request, &(struct client_place){request->node, place.name});
     fuse_change_begins(request, &place, NULL);
+    fuse_victims_name(request, &victims);
     result = client_rmdir(request->front->client, &request->cred, place.dir, place.name);
     if (result == 0)
         fuse_victims_die(request->front, &victims);
@@ -192,6 +193,8 @@ static may_yield int rename_to(struct fuse_request *request, uint64_t target, ui
     const struct client_place there = {node, to.name};
     const struct fuse_victims victims = fuse_victims_at(request, &there);
     fuse_change_begins(request, &from, &to);
+    if (!(flags & META_RENAME_EXCHANGE))
+        fuse_victims_name(request, &victims);
     result = client_rename(request->front->client, &request->cred, &from, &to, flags);
     result = fuse_change_ends(request, &from, &to, result);
     if (result == -ERR_CROSSED && (flags & META_RENAME_NOREPLACE))
