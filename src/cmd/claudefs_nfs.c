@@ -373,5 +373,5 @@ int main(int argc, char **argv)
 {
     if (argc > 1 && strcmp(argv[1], "--complete") == 0)
         return complete(&claudefs_nfs, 1, argc - 2, argv + 2);
-    return command_run("claudefs-nfs", &claudefs_nfs, argc, argv);
+    return report_finish(command_run("claudefs-nfs", &claudefs_nfs, argc, argv));
 }

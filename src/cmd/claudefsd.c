@@ -487,5 +487,5 @@ int main(int argc, char **argv)
     process_keep_name("claudefsd");
     if (argc > 1 && strcmp(argv[1], "--complete") == 0)
         return complete(&claudefsd, 1, argc - 2, argv + 2);
-    return command_run("claudefsd", &claudefsd, argc, argv);
+    return report_finish(command_run("claudefsd", &claudefsd, argc, argv));
 }

@@ -65,20 +65,6 @@ static int help(const struct table *table, int count, char **words)
     return EX_OK;
 }
 
-/* A command fails if its output is incomplete. A script that saves a key relies on that. */
-static int finish_output(void)
-{
-    const bool flushed = fflush(stdout) == 0;
-    if (flushed && !ferror(stdout))
-        return EX_OK;
-    return report_error(
-        EX_IOERR, &(struct report){.what = "cannot write the output",
-                                   .where = "standard output",
-                                   .why = flushed ? "a write has failed" : strerror(errno),
-                                   .effect = "the command has done its work, but output is missing",
-                                   .fix = "make room there, or send it elsewhere"});
-}
-
 static int run(const struct table *table, int argc, char **argv)
 {
     int words = 1;
@@ -107,6 +93,5 @@ static int run(const struct table *table, int argc, char **argv)
 int dispatch(const struct command *commands, size_t count, int argc, char **argv)
 {
     log_set_level(LOG_WARN); /* what the layers below note is for logs; mount sets its own */
-    const int exit_code = run(&(struct table){commands, count}, argc, argv);
-    return exit_code == EX_OK ? finish_output() : exit_code;
+    return report_finish(run(&(struct table){commands, count}, argc, argv));
 }

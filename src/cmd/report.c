@@ -180,3 +180,18 @@ void report_json(json_t *root)
     printf("\n");
     json_decref(root);
 }
+
+int report_finish(int exit_code)
+{
+    if (exit_code != EX_OK)
+        return exit_code;
+    const bool flushed = fflush(stdout) == 0;
+    if (flushed && !ferror(stdout))
+        return EX_OK;
+    return report_error(
+        EX_IOERR, &(struct report){.what = "cannot write the output",
+                                   .where = "standard output",
+                                   .why = flushed ? "a write has failed" : strerror(errno),
+                                   .effect = "the command has done its work, but output is missing",
+                                   .fix = "make room there, or send it elsewhere"});
+}

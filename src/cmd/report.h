@@ -19,6 +19,9 @@ struct report {
 /* Print to standard error, with a code for claudefs explain. Returns exit_code (sysexits.h), so
  * that it can end a function. */
 int report_error(int exit_code, const struct report *report);
+/* The exit code of a program that has come to this one. It fails if its output is incomplete: a
+ * script that saves a key relies on that. */
+int report_finish(int exit_code);
 /* The exit code of sysexits.h that fits a result (negative errno or -ERR_*). */
 int report_exit_code(int result);
 /* The effect of an order to servers that has failed with this result. One that got no answer may

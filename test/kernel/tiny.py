@@ -21,7 +21,7 @@ import time
 ROOT, FILE = 1, 2
 OPCODES = {1: "LOOKUP", 2: "FORGET", 3: "GETATTR", 4: "SETATTR", 10: "UNLINK", 12: "RENAME", 14: "OPEN", 15: "READ", 16: "WRITE",
            18: "RELEASE", 22: "GETXATTR", 25: "FLUSH", 26: "INIT", 42: "BATCH_FORGET", 43: "FALLOCATE", 47: "COPY_FILE_RANGE", 50: "SYNCFS"}
-ASYNC_READ, BIG_WRITES, AUTO_INVAL_DATA, HANDLE_KILLPRIV_V2 = 1 << 0, 1 << 5, 1 << 12, 1 << 28
+ASYNC_READ, BIG_WRITES, AUTO_INVAL_DATA, POSIX_ACL, HANDLE_KILLPRIV_V2 = 1 << 0, 1 << 5, 1 << 12, 1 << 20, 1 << 28
 DIRECT_IO, KEEP_CACHE = 1, 2
 INVAL_INODE, INVAL_ENTRY, STORE = 2, 3, 4
 MNT_DETACH = 2
@@ -35,6 +35,7 @@ class Tiny:
     def __init__(self, content):
         self.content, self.owner, self.changes = bytearray(content), 0, 1
         self.open_flags = KEEP_CACHE
+        self.init_flags = 0  # further ones
         self.name_s = 0  # for how long names are valid
         self.directories = {}  # name: node, in every directory; all other names lead to the file
         self.seen = []  # all requests
@@ -61,7 +62,7 @@ class Tiny:
     def answer_to(self, request):
         """Its bytes, or an errno."""
         if request.name == "INIT":
-            flags = ASYNC_READ | BIG_WRITES | AUTO_INVAL_DATA | HANDLE_KILLPRIV_V2
+            flags = ASYNC_READ | BIG_WRITES | AUTO_INVAL_DATA | HANDLE_KILLPRIV_V2 | self.init_flags
             return struct.pack("4I2H2I", 7, 34, 0, flags, 16, 12, 1 << 16, 1).ljust(64, b"\0")  # no reading ahead
         if request.name == "LOOKUP":
             node = self.directories.get(request.body.rstrip(b"\0").decode(), FILE)

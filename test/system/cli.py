@@ -123,8 +123,9 @@ def test():
     check(fails(demo, "mkdir", "cfs:/a") == 73, "mkdir of what exists")
     check(fails(demo, "mkdir", "cfs:/no/such") == 66, "mkdir without parents")
     check(demo.claudefs("ls", "cfs:/a") == "b\n", "ls shows the directory")
-    for words in (("ls", "cfs:/a", "--dir", demo.dir), ("--version",), ("help", "node")):
-        text = cluster.complaint(os.EX_IOERR, "sh", "-c", '"$@" >/dev/full', "-", CLAUDEFS, *words)
+    for words in ((CLAUDEFS, "ls", "cfs:/a", "--dir", demo.dir), (CLAUDEFS, "--version"), (CLAUDEFS, "help", "node"),
+                  (cluster.CLAUDEFSD, "--help"), (f"{CLAUDEFS}-nfs", "--help")):
+        text = cluster.complaint(os.EX_IOERR, "sh", "-c", '"$@" >/dev/full', "-", *words)
         check("cannot write the output" in text and "No space" in text, text)
     cluster.wait_for(lambda: not demo.status()["clients"], 30, "status to forget the commands that have ended")
 
