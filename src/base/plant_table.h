@@ -121,6 +121,7 @@ X(META_HALF_DELETED, "reopen", 1, "a file can be opened though its deletion has 
 X(META_CUT_UNFLUSHED, "unfinished", 1, "a truncation cuts before its size is on media")
 X(META_CUT_UNANNOUNCED, "unfinished", 1, "a truncation does not say that its cut is to come")
 X(META_CUT_NOT_RESUMED, "unfinished", 1, "a repeated truncation leaves its cut undone")
+X(META_CUT_UNAWAITED, "unfinished", 1, "a truncation succeeds while a group that it cuts is away")
 X(META_CUT_CLEANS_ALL, "unfinished", 1, "a truncation takes older strays for cut")
 X(META_FENCED_HALFWAY, "fence", 4, "a truncation is refused when it has cut the data")
 X(META_RMDIR_FULL, "meta-model", 2, "a directory with names in it can be removed")

@@ -13,8 +13,8 @@
  * from cp, is first told to have its objects where those of the source are.
  *
  * Small files have their bytes in the metadata. They, and what fits there, go through the client.
- * So do a few MiB if the servers do not reach each other, or while the source is being truncated
- * or gets another number of copies.
+ * So do a few MiB if the servers do not reach each other, or while the source gets another
+ * number of copies.
  *
  * Limits. One call copies up to the end of COPY_OBJECTS objects, so that signals are heard, and so
  * that the next process finds all that was done (kept.c). */

@@ -4,7 +4,7 @@
  * no problem.
  *
  * A change of data that a metadata record relies on must survive the death of all nodes if the
- * record does. For example, if a file's new size survived and the cut of its data did not, the old
+ * record does. For example, if the end of a cut survived in the inode and the cut did not, the old
  * data would show when the file grows. So such a change is flushed before the record is made, in
  * the same life of the data group. */
 #include "data/data_internal.h"

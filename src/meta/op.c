@@ -460,8 +460,8 @@ static may_yield int reply_again(struct meta_op *op, const struct disk_request *
     uint64_t ino = done->attr.ino;
     if (meta_group_of_ino(op->service, ino, &group) < 0 || group != op->mg->id)
         return 0;
-    if (done->type == RPC_TRUNCATE)
-        strays_cut_again(op);
+    if (done->type == RPC_TRUNCATE && ino == op->req->ino && strays_cut_again(op) < 0)
+        return -ERR_BUSY;
     const bool opens =
         done->type == RPC_CREATE || done->type == RPC_TMPFILE || done->type == RPC_FEED_STEP;
     const int result = opens && (op->req->flags & META_OPEN) ? open_again(op, ino) : 0;
@@ -659,7 +659,7 @@ static may_yield int change_once(struct meta_op *op, const struct meta_verb *ver
     if (result == 0)
         result = change(op, verb);
     if (result == 0 && op->cut.end != 0)
-        strays_cut_left(op);
+        result = strays_cut_left(op);
     int waited = await_change(op); /* M4: failures, too */
     meta_replay_end(replay);
     if (waited < 0 && result == 0)

@@ -22,9 +22,8 @@ struct op_past {
 
 /* What a truncation leaves behind the file's new end (stray.c). */
 struct op_cut {
-    uint64_t end;     /* its bytes reach so far; 0: there are none */
-    uint32_t life;    /* of the row before, */
-    bool was_cutting; /* and its DISK_INODE_CUTTING */
+    uint64_t end;  /* its bytes reach so far; 0: there are none */
+    uint32_t life; /* of the row, when they are cut */
 };
 
 struct meta_op {

@@ -14,7 +14,8 @@
 #include "meta/stranger.h"
 
 enum { PAGE_BYTES = 96 << 10 };
-#define NOT_SIMPLE (ATTR_ACL | ATTR_ACL_NEW | ATTR_FIXED | ATTR_SPLIT | DISK_INODE_SHALLOW)
+#define NOT_SIMPLE                                                                                 \
+    (ATTR_ACL | ATTR_ACL_NEW | ATTR_FIXED | ATTR_SPLIT | DISK_INODE_SHALLOW | DISK_INODE_CUTTING)
 
 uint64_t op_numbers_proof(const struct meta_op *op, uint64_t number)
 {

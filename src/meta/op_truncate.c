@@ -125,8 +125,9 @@ int op_resize(struct meta_op *op, struct meta_txn *txn, struct txn_inode *inode,
     if (inode->row.flags & ATTR_INLINE)
         return size == inode->row.size ? 0 : resize_inline(txn, inode, size);
     uint64_t end = MAX(inode->row.size, inode->row.promised);
-    if (size <= inode->row.size && size < end) { /* also room behind the end goes, as elsewhere */
-        inode->row.truncated = inode->row.change + 1; /* op_touch follows */
+    const bool is_unfinished = inode->row.flags & DISK_INODE_CUTTING;
+    if (size <= inode->row.size && (size < end || is_unfinished)) { /* room behind the end goes */
+        inode->row.truncated = inode->row.change + 1;               /* op_touch follows */
         inode->row.promised = 0;
         strays_leave(op, inode, end);
     }

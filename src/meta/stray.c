@@ -28,6 +28,7 @@
  * Y5. No byte is cut while a row that has it below its size could come back. So a truncation first
  *     has its record on media, which makes strays of the bytes behind the new size. It has happened
  *     then, whatever becomes of the cut. It knows how far these reach, and asks only their groups.
+ *     Its repetition asks all.
  *
  * Crash cases. A cut is durable before its record is made. If the record is lost, the file is cut
  * again. A clone's inode has the life of its origin's row, and is in the same group.
@@ -128,20 +129,20 @@ int strays_before_growth(struct meta_op *op, struct meta_txn *txn, struct txn_in
 
 void strays_leave(struct meta_op *op, struct txn_inode *inode, uint64_t end)
 {
-    op->cut = (struct op_cut){end, inode->row.life, inode->row.flags & DISK_INODE_CUTTING};
+    const bool follows = inode->row.flags & DISK_INODE_CUTTING; /* another cut, which has failed */
+    op->cut = (struct op_cut){
+        .end = follows && !PLANT(META_CUT_CLEANS_ALL) ? META_FILE_SIZE_MAX : end,
+        .life = follows ? meta_life(op->service, inode->ino) : inode->row.life,
+    };
     if (!PLANT(META_CUT_UNANNOUNCED))
         (void)strays_announce(inode);
 }
 
-/* Strays from before the truncation may reach further. */
 static may_yield int cut_left(struct meta_op *op, struct txn_inode *inode)
 {
     const int result = cut_to(op, inode, op->cut.end);
-    if (result < 0 || PLANT(META_CUT_CLEANS_ALL))
-        return result;
-    inode->row.life = op->cut.life;
-    inode->row.flags |= op->cut.was_cutting ? DISK_INODE_CUTTING : 0;
-    return 0;
+    inode->row.life = op->cut.life; /* strays of a cold start may reach further */
+    return result;
 }
 
 /* Nobody sees this change, so it recalls nothing. */
@@ -165,7 +166,9 @@ static may_yield int cut_in(struct meta_op *op, struct meta_txn *txn, bool knows
     return result;
 }
 
-static may_yield void end_truncation(struct meta_op *op, bool knows_end)
+/* A program that had its answer would go on, and its writes would be taken and then lost. So it
+ * waits for groups that are away. It does not for a last block that cannot be had. */
+static may_yield int end_truncation(struct meta_op *op, bool knows_end)
 {
     struct meta_txn txn;
     txn_begin(&txn, op->mg, 0, env_now_ns() + META_OP_PATIENCE_NS);
@@ -176,17 +179,19 @@ static may_yield void end_truncation(struct meta_op *op, bool knows_end)
     if (result < 0)
         log_debug("meta-cut", "ino=%llx error=%s", (unsigned long long)op->req->ino,
                   error_name(result));
+    const bool passes = result < 0 && error_retry_class(result) != RETRY_NEVER;
+    return passes && !PLANT(META_CUT_UNAWAITED) ? -ERR_BUSY : 0;
 }
 
-void strays_cut_left(struct meta_op *op)
+int strays_cut_left(struct meta_op *op)
 {
-    end_truncation(op, true);
+    return end_truncation(op, true);
 }
 
-void strays_cut_again(struct meta_op *op)
+int strays_cut_again(struct meta_op *op)
 {
-    if (!(op->req->flags & META_ASK) && !PLANT(META_CUT_NOT_RESUMED)) /* that one is in a hurry */
-        end_truncation(op, false);
+    const bool hurries = op->req->flags & META_ASK;
+    return hurries || PLANT(META_CUT_NOT_RESUMED) ? 0 : end_truncation(op, false);
 }
 
 bool strays_refuse(const struct meta_op *op, const struct txn_inode *inode)

@@ -27,10 +27,11 @@ may_yield must_check int strays_cut_failed(struct meta_op *op, struct meta_txn *
 /* The verb makes the locked file shorter, and its objects may have bytes up to end (Y5). */
 void strays_leave(struct meta_op *op, struct txn_inode *inode, uint64_t end);
 /* That has been committed, and its transaction has ended in this turn: cut them. The reply gets the
- * attributes after that. If it fails, the next growth cuts them. */
-may_yield void strays_cut_left(struct meta_op *op);
-/* The same for the repetition of a truncation, whose primary may have died before that. */
-may_yield void strays_cut_again(struct meta_op *op);
+ * attributes after that. 0, also if the last block is left to the next growth. -ERR_BUSY: the
+ * client has to repeat the request. */
+may_yield must_check int strays_cut_left(struct meta_op *op);
+/* The same for the repetition. */
+may_yield must_check int strays_cut_again(struct meta_op *op);
 /* Call it before a verb changes the locked file, if the file is to grow or to move to objects.
  * gap: some of its new bytes are not written. 0: go on. -ERR_TXN_ABORTED: this has committed a step
  * of a cut; end the transaction and run the verb again. -ERR_CHANGED: a batch cannot do that.

@@ -2,7 +2,8 @@
 /* Goal: a truncation happens as a whole or not at all, whoever dies in the middle of it (Y5 in
  * meta/stray.c). A reader never gets zeroes for it, and no old byte shows when the file grows.
  * Method: flushes are slow. A file's data are on other nodes than its inode. Each round has a fault
- * at a later moment of the truncation, while another mount reads. Virtual time; arguments:
+ * at a later moment of the truncation, while another mount reads. In a last scene, a group of
+ * the data is away. Virtual time; arguments:
  * seeds. */
 #include <fcntl.h>
 #include <stdio.h>
@@ -25,7 +26,7 @@ enum {
 #define STEP_NS  (15 * NS_PER_MS)
 #define LAST_NS  (90 * NS_PER_MS)
 
-enum fault { PRIMARY_DIES, MOUNT_DIES_TOO, POWER_GOES, FAULTS };
+enum fault { PRIMARY_DIES, MOUNT_DIES_TOO, POWER_GOES, GROUP_IS_AWAY, FAULTS };
 
 /* A client on a host of its own. */
 struct side {
@@ -219,6 +220,46 @@ static void play_round(struct run *run, uint64_t delay_ns)
         cluster_restart(cluster, run->primary);
 }
 
+/* ---- a group of the data is away ------------------------------------------------------------- */
+
+static void in_vain_fiber(void *arg)
+{
+    struct run *run = arg;
+    EXPECT(resize(&run->reader, 0) == -EIO);
+    run->done = true;
+}
+
+/* The same size again has the room freed. */
+static void again_fiber(void *arg)
+{
+    struct run *run = arg;
+    const struct side *side = &run->reader;
+    while (!cluster_is_whole(&run->cluster, side->map))
+        fiber_sleep(50 * NS_PER_MS);
+    CHECK(resize(side, 0));
+    EXPECT(!(side->file->inode->attr.flags & ATTR_STRAYS));
+    CHECK(resize(side, FAR + PIECE));
+    EXPECT(get(side->file, 0, 0) == PIECE && get(side->file, FAR, 0) == PIECE);
+    run->done = true;
+}
+
+/* The program must not be told that it may go on: what it writes next would be lost. */
+static void play_outage(struct run *run)
+{
+    RUN_ON(run->reader.host, make_fiber);
+    if (run->failed)
+        return;
+    const struct map_group far =
+        *map_view_of_object(map_client_view(run->reader.map),
+                            client_inode_object(run->reader.file->inode, 0), FAR / OBJECT_BYTES);
+    for (uint32_t i = 0; i < COPIES; i++)
+        cluster_crash(&run->cluster, cluster_index_of(&run->cluster, far.members[i].node));
+    RUN_ON(run->reader.host, in_vain_fiber);
+    for (uint32_t i = 0; i < COPIES; i++)
+        cluster_restart(&run->cluster, cluster_index_of(&run->cluster, far.members[i].node));
+    RUN_ON(run->reader.host, again_fiber);
+}
+
 static bool play(uint64_t seed, enum fault fault)
 {
     struct run *run = calloc(1, sizeof *run);
@@ -226,8 +267,10 @@ static bool play(uint64_t seed, enum fault fault)
     cluster_set_flushes(&run->cluster, FLUSH_NS);
     run->fault = fault;
     run->reader.host = cluster_host(&run->cluster, ++run->hosts);
-    for (uint64_t delay_ns = seed % STEP_NS; delay_ns < LAST_NS; delay_ns += STEP_NS)
-        play_round(run, delay_ns);
+    if (fault == GROUP_IS_AWAY)
+        play_outage(run);
+    for (uint64_t ns = seed % STEP_NS; ns < LAST_NS && fault != GROUP_IS_AWAY; ns += STEP_NS)
+        play_round(run, ns);
     EXPECT(fault != MOUNT_DIES_TOO || run->unfinished > 0);
     const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
     free(run);

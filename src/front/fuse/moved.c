@@ -312,8 +312,9 @@ struct fuse_victims fuse_victims_at(const struct fuse_request *request,
 
 void fuse_victims_name(struct fuse_request *request, const struct fuse_victims *victims)
 {
-    const uint64_t node = victims->nodes[1] ? victims->nodes[1] : victims->nodes[0];
-    request->cred.victim = node ? fuse_ino_of(request->front, node) : 0;
+    const uint64_t node = victims->nodes[0] ? victims->nodes[0] : victims->nodes[1];
+    const bool is_sure = node != 0 && (victims->nodes[1] == 0 || victims->nodes[1] == node);
+    request->cred.victim = is_sure ? fuse_ino_of(request->front, node) : 0;
 }
 
 void fuse_victims_die(struct fuse_front *front, const struct fuse_victims *victims)
