@@ -11,13 +11,15 @@ import ctypes
 import errno
 import os
 import random
+import select
 import signal
 import sys
 import threading
 import time
 
 import cluster
-from cluster import Cluster, check, note
+from calls import AT_FDCWD, NOREPLACE, raw
+from cluster import Cluster, check, note, wait_for
 from forks import await_sleep, end, start, stopped
 
 THREADS, HELD, JOBS, CLONE_FS = 6, 4, 1000, 0x200
@@ -117,7 +119,8 @@ def spared(demo, there):
     for name in calls:
         for below in ("old", "new"):
             os.makedirs(f"{there}/spared/{name}/{below}")
-    os.listdir(top)
+    os.makedirs(f"{there}/spared/race/job")  # for lost_race
+    os.listdir(top), os.listdir(f"{top}/race")
     time.sleep(REST_S)  # this mount gets leases, so the calls send nothing before their change
     for name in calls:
         held.append(os.open(f"{top}/{name}/old", os.O_PATH))
@@ -132,6 +135,27 @@ def spared(demo, there):
     for name, caller, fd in zip(calls, callers, held):
         end(caller, name)
         check(outcome(os.mkdir, "alive", dir_fd=fd) == "ok", f"after {name}, the directory that has moved is taken for removed")
+        os.close(fd)
+
+
+def lost_race(demo, there):
+    """A rename with RENAME_NOREPLACE has found the old name. Another mount makes the same move before it finds the new one."""
+    top, (looked, has_looked), (go, may_go) = f"{demo.mnt}/spared/race", os.pipe(), os.pipe()
+
+    def lose():
+        os.stat(top), os.stat(f"{top}/job")
+        os.write(has_looked, b"!")
+        os.read(go, 1)
+        return outcome(raw, "renameat2", AT_FDCWD, f"{top}/job", AT_FDCWD, f"{top}/taken", NOREPLACE) == "ENOENT"
+    loser = start(lose)
+    os.read(looked, 1)
+    with stopped(demo.mount_pid()):
+        os.write(may_go, b"!")
+        wait_for(lambda: not select.select([go], [], [], 0)[0], 10, "the rename to begin")
+        await_sleep(loser)
+        os.rename(f"{there}/spared/race/job", f"{there}/spared/race/taken")
+    end(loser, "the rename that comes second")
+    for fd in (looked, has_looked, go, may_go):
         os.close(fd)
 
 
@@ -214,6 +238,7 @@ def test():
             scene(demo.mnt, other)
         next_daemon(demo, other)
         spared(demo, other)
+        lost_race(demo, other)
         replaced_link(pool, demo.mnt, other)
         claimed(pool, demo.mnt, other)
         turned_over(demo, other)

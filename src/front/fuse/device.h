@@ -58,6 +58,8 @@ struct fuse_device {
     may_yield bool (*gone)(struct fuse_device *device);
     /* Is the calling thread at a rename? True also if nobody knows. May be NULL: nobody does. */
     may_yield bool (*renames)(const struct fuse_request *request);
+    /* Is it surely at one with RENAME_NOREPLACE? May be NULL: nobody knows. */
+    may_yield bool (*replaces_none)(const struct fuse_request *request);
     /* Is it surely at a call that makes or takes a name? May be NULL: nobody knows. */
     may_yield bool (*changes_name)(const struct fuse_request *request);
     /* The same for calls that fail if the name is there: mkdir, mknod, symlink, link. */

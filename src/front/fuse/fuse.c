@@ -564,6 +564,7 @@ static struct fuse_device *device_new(struct fuse_front *front, int fd, uint32_t
         .notify = device_notify,
         .gone = device_gone,
         .renames = fuse_thread_renames,
+        .replaces_none = fuse_thread_replaces_none,
         .has_lock = fuse_thread_has_lock,
         .changes_name = fuse_thread_changes_name,
         .adds_name = fuse_thread_adds_name,

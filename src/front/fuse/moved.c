@@ -37,8 +37,9 @@
  * If a directory has kept its parent, the kernel just gives its entry the new name. A rename that
  * has found it by the old name then has nothing left to do, and succeeds. So that thread gets a
  * stand-in, too, and its rename comes to us. ESTALE would not do: the name may be part of a path.
- * With RENAME_NOREPLACE, the kernel says EEXIST even of a stand-in. In a second try we know both
- * names of the rename, so the new one is said to be absent.
+ * With RENAME_NOREPLACE, the kernel says EEXIST even of a stand-in. So such a first try does get
+ * ESTALE. If the server has refused the first try, we know both names of the rename, and the new
+ * one is said to be absent.
  *
  * After rmdir, or a rename over a directory, the kernel takes the directory that it had there for
  * removed (S_DEAD). It shows no names in it from then on, and makes none. But another mount may
@@ -505,6 +506,17 @@ static bool is_overtaken(const struct fuse_request *request, const struct client
            row->ino == ino && source == fuse_hash_place(&old);
 }
 
+/* The directory was found twice. Shall the call begin anew? It then misses the old name. */
+static may_yield bool begins_anew(const struct fuse_request *request)
+{
+    struct fuse_device *device = request->device;
+    if (is_trying(request, LOCKED_NS) || !device->replaces_none || !device->replaces_none(request))
+        return false;
+    note_try(request, NULL, NULL);
+    try_place(request)->failed = true;
+    return true;
+}
+
 int fuse_reply_dir(struct fuse_request *request, const struct client_place *place,
                    const struct wire_attr *attr)
 {
@@ -515,6 +527,8 @@ int fuse_reply_dir(struct fuse_request *request, const struct client_place *plac
     if (is_overtaken(request, place, attr->ino))
         return -ENOENT;
     const bool twice = is_found_twice(request, place, attr->ino);
+    if (twice && begins_anew(request))
+        return -ERR_CROSSED;
     if (!twice && !is_dead(request, attr->ino) &&
         fuse_dir_is_elsewhere(front, attr->ino, there.dir)) {
         const bool above = fuse_dir_is_above(front, attr->ino, there.dir);

@@ -281,6 +281,24 @@ static void no_replace_body(void)
     CHECK(look_up(b, "job") != 0); /* that may be for another call */
 }
 
+static bool surely(const struct fuse_request *request)
+{
+    return true;
+}
+
+/* The same in the middle of our first try, within one directory. */
+static void no_replace_first_body(void)
+{
+    start();
+    const uint64_t job = make_dir(1, "job");
+    const struct client_place from = place_of(1, "job"), to = place_of(1, "taken");
+    test.device.replaces_none = surely;
+    CHECK(look_up(1, "job") == job);
+    CHECK(client_rename(test.front.client, &fake_cred, &from, &to, 0) == 0);
+    CHECK(serve(FUSE_LOOKUP, 1, slice_of("", 0), "taken") == -ESTALE);
+    CHECK(look_up(1, "taken") != 0); /* if it was part of a path, a second ESTALE would be final */
+}
+
 /* A LOOKUP brings a moved directory to a name that meant another one. Then the kernel forgets so
  * many answers. Is the thread's rename still in its first try? */
 static bool is_first_try(const char *name, bool walks_anew, uint64_t lookups)
@@ -534,6 +552,7 @@ static void second_tries(void **state)
 {
     fake_play(21, second_try_body);
     fake_play(21, no_replace_body);
+    fake_play(21, no_replace_first_body);
     fake_play(21, forgotten_body);
 }
 

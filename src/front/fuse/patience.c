@@ -384,6 +384,16 @@ bool fuse_thread_renames(const struct fuse_request *request)
     return number < 0;
 }
 
+bool fuse_thread_replaces_none(const struct fuse_request *request)
+{
+    char text[FUSE_CALLER_TEXT];
+    long number;
+    unsigned long flags;
+    return call_read(request, false, text) &&
+           sscanf(text, "%ld %*x %*x %*x %*x %lx", &number, &flags) == 2 &&
+           number == SYS_renameat2 && (flags & RENAME_NOREPLACE);
+}
+
 static bool is_adding(long number)
 {
     static const long calls[] = {

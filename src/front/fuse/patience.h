@@ -40,7 +40,8 @@ may_yield bool fuse_thread_renames(const struct fuse_request *request);
 /* struct fuse_device.has_lock, the same way. */
 may_yield enum fuse_lock_state fuse_thread_has_lock(const struct fuse_request *request,
                                                     bool by_file);
-/* struct fuse_device.changes_name and adds_name, the same way. */
+/* struct fuse_device.replaces_none, changes_name and adds_name, the same way. */
+may_yield bool fuse_thread_replaces_none(const struct fuse_request *request);
 may_yield bool fuse_thread_changes_name(const struct fuse_request *request);
 may_yield bool fuse_thread_adds_name(const struct fuse_request *request);
 /* struct fuse_device.may_be_visitor, the same way. */
