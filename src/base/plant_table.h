@@ -123,7 +123,6 @@ X(META_CUT_UNANNOUNCED, "unfinished", 1, "a truncation does not say that its cut
 X(META_CUT_NOT_RESUMED, "unfinished", 1, "a repeated truncation leaves its cut undone")
 X(META_CUT_UNAWAITED, "unfinished", 1, "a truncation succeeds while a group that it cuts is away")
 X(META_CUT_CLEANS_ALL, "unfinished", 1, "a truncation takes older strays for cut")
-X(META_FENCED_HALFWAY, "fence", 4, "a truncation is refused when it has cut the data")
 X(META_RMDIR_FULL, "meta-model", 2, "a directory with names in it can be removed")
 X(META_SHARD_UNCHECKED, "sim-split", 1, "a shard makes a name that belongs to another one")
 X(META_SHARD_UNCOUNTED, "sim-split", 1, "a split directory counts the names of shard 0 alone")

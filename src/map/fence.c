@@ -20,9 +20,9 @@
  * F1 A client sends with a version only after all hooks for that version have returned.
  * F2 A server looks at its newest map in the turn in which it appends a client's change to a log
  *    (group_append). Whatever a request waited for before, it cannot pass a fence.
- * F3 A server calls v settled only when each change that it had appended or sent to other servers
- *    for clients before v came has taken effect here, or will show no reader a second state:
- *    another primary commits what it holds before it serves.
+ * F3 A server calls v settled only when each change that it had appended for clients before v came
+ *    has taken effect here, or will show no reader a second state: another primary commits what it
+ *    holds before it serves.
  * F4 A fence leaves the map in the change that raises oldest_version to its version. So what it
  *    refused stays refused. A client that finds its own map older than that may have been fenced
  *    without seeing it, and drops what it was granted.
@@ -35,8 +35,7 @@
  * that it is down, and its lease is over then; its next process serves only by a map that names it,
  * which has the fence. A server that is silent holds up a fence for as long as its lease.
  *
- * Limits. MAP_FENCES_MAX clients at a time. A client could lie about its version. A cut that
- * a data group holds up (meta/stray.c) holds up a fence, too, for some 9 s at most.
+ * Limits. MAP_FENCES_MAX clients at a time. A client could lie about its version.
  *
  * Not here. What a client believes without asking a server ends by its own clock. Who grants waits
  * for that. test/model/fence.pml has explored all this. */

@@ -58,8 +58,6 @@ struct meta_service *meta_service_new(void)
     struct meta_service *service = mem_zalloc(sizeof *service);
     htable_init(&service->sessions);
     leases_init(&service->leases);
-    list_init(&service->bound);
-    waitq_init(&service->unbound);
     waitq_init(&service->feed_wait);
     fiber_mutex_init(&service->move_mutex);
     fiber_mutex_init(&service->snapshot_mutex);

@@ -19,8 +19,6 @@ void meta_service_start(struct meta_service *service, struct rpc *rpc, struct gr
                         struct map_client *map);
 /* Feed each new map, after group_host_map_changed. */
 void meta_map_changed(struct meta_service *service, const struct map_view *view);
-/* Wait until requests that changed data of other groups before this call have ended. */
-may_yield void meta_service_settle(struct meta_service *service);
 /* May a group that this node leads have something in the trash? */
 bool meta_has_trash(const struct meta_service *service);
 /* A session's last connection has closed (rpc_on_session_closed). */

@@ -62,14 +62,11 @@ struct meta_service {
     struct meta_leaver leavers[META_LEAVERS];
     struct meta_fenced fenced[META_LEAVERS];
     uint64_t recalled_dirs[META_RECALLED_DIRS]; /* by hash: not delegated before that time */
-    struct list bound;     /* struct meta_op that change other groups' data, the oldest first */
-    uint64_t bound_number; /* of the newest */
-    struct waitq unbound;  /* one has ended */
-    struct fiber_mutex move_mutex; /* one file moves at a time */
-    uint64_t flushed_until_ns;     /* clients keep nothing back before that (snapshot.c) */
-    uint32_t trashes;              /* groups with something in the trash, perhaps */
-    uint64_t feed_news;            /* counts what comes into the feeds of all groups (feed.c), */
-    struct waitq feed_wait;        /* and has grown */
+    struct fiber_mutex move_mutex;              /* one file moves at a time */
+    uint64_t flushed_until_ns; /* clients keep nothing back before that (snapshot.c) */
+    uint32_t trashes;          /* groups with something in the trash, perhaps */
+    uint64_t feed_news;        /* counts what comes into the feeds of all groups (feed.c), */
+    struct waitq feed_wait;    /* and has grown */
     struct fiber_mutex snapshot_mutex; /* one snapshot is taken or removed at a time */
     struct split_rules split_rules;
     struct shard_routes routes; /* for the second name of a rename (shard.c) */

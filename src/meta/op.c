@@ -397,39 +397,13 @@ int op_admit(const struct meta_op *op)
     return group_admit(op->service->host, &op->sender);
 }
 
-int op_bind(struct meta_op *op, struct meta_txn *txn)
+int op_admit_data(struct meta_op *op, struct meta_txn *txn)
 {
     int result = take_begin(txn);
     assert(txn->inode_count > 0); /* the first one is whose data change */
     op->sender.changes = true;
     op->sender.volume = txn->inodes[0].row.volume;
-    if (result == 0)
-        result = op_admit(op);
-    if (result < 0 || op->bound_number != 0 || PLANT(META_FENCED_HALFWAY))
-        return result;
-    op->sender_unbound = op->sender;
-    op->sender = (struct map_sender){.is_server = true}; /* it is our work now */
-    op->bound_number = ++op->service->bound_number;
-    list_push_back(&op->service->bound, &op->bound_link);
-    return 0;
-}
-
-void op_unbind(struct meta_op *op)
-{
-    if (op->bound_number == 0)
-        return;
-    op->bound_number = 0;
-    op->sender = op->sender_unbound;
-    list_remove(&op->bound_link);
-    waitq_wake_all(&op->service->unbound);
-}
-
-void meta_service_settle(struct meta_service *service)
-{
-    uint64_t last = service->bound_number;
-    while (!list_empty(&service->bound) &&
-           list_first(&service->bound, struct meta_op, bound_link)->bound_number <= last)
-        (void)waitq_wait(&service->unbound, 0); /* requests have deadlines */
+    return result < 0 ? result : op_admit(op);
 }
 
 /* ---- serving ------------------------------------------------------------------------------ */
@@ -701,7 +675,6 @@ int meta_serve_self(struct meta_group *mg, const struct meta_verb *verb, uint64_
     };
     int result = change(&op, verb);
     int waited = meta_wait(mg, op.seen_seq);
-    op_unbind(&op);
     *ret_rep = op.rep;
     return waited < 0 ? waited : result;
 }
@@ -767,7 +740,6 @@ void meta_serve(struct meta_service *service, const struct meta_verb *verb,
             result = op_decode(&op, verb, request->tail);
         if (result == 0)
             result = run(&op, verb);
-        op_unbind(&op);
         if (verb->change)
             op.rep.end = group_end(op.mg->group);
         meta_group_put(op.mg);

@@ -32,9 +32,6 @@ struct meta_op {
     const struct wire_meta_req *req;
     const struct rpc_request *request; /* req is its body */
     struct map_sender sender;
-    struct map_sender sender_unbound; /* what sender was before op_bind */
-    struct list bound_link;           /* in service->bound, once op_bind was called */
-    uint64_t bound_number;
     struct slice name;
     struct slice name2;
     struct slice value;
@@ -130,12 +127,9 @@ bool op_lease_one(struct meta_op *op, uint64_t ino);
 bool op_lease_stands(const struct meta_op *op, uint64_t ino);
 /* May the client's request still be carried out? 0, -ERR_STALE_MAP: it was fenced. */
 must_check int op_admit(const struct meta_op *op);
-/* The request is about to change data of other groups: from now on it is carried out to its end,
- * and fences and snapshots wait for that. As op_admit; -ERR_BUSY: a snapshot takes too long. */
-may_yield must_check int op_bind(struct meta_op *op, struct meta_txn *txn);
-/* The request is its client's again, and a fence refuses it. Call it before the request waits for
- * a fence, which would wait for the request. Nothing happens to one that is not bound. */
-void op_unbind(struct meta_op *op);
+/* The request is about to change data of other groups, and snapshots wait for its end. A fence may
+ * still refuse its record. As op_admit; -ERR_BUSY: a snapshot takes too long. */
+may_yield must_check int op_admit_data(struct meta_op *op, struct meta_txn *txn);
 /* Put the attributes into the reply. */
 void op_reply_attr(struct meta_op *op, uint64_t ino, const struct disk_inode *row);
 void meta_attr(const struct meta_op *op, uint64_t ino, const struct disk_inode *row,

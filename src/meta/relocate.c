@@ -254,7 +254,7 @@ may_yield int op_relocate(struct meta_op *op, struct meta_txn *txn)
     if (result == 0)
         result = op_begin_to_show(op, txn, inode);
     if (result == 0)
-        result = op_bind(op, txn);
+        result = op_admit_data(op, txn);
     if (result == 0)
         result = place->moved == UINT32_MAX ? clean(op, inode) : move_some(op, inode);
     if (result == 0 && PLANT(META_MOVED_ONTO_OLD) && env_now_ns() / NS_PER_US % 2)

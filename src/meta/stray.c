@@ -97,7 +97,7 @@ static may_yield int commit_step(struct meta_op *op, struct meta_txn *txn, struc
         return -ERR_CHANGED;
     if (inode->shallow)
         return clone_lacks(txn, inode);
-    int result = op_bind(op, txn);
+    int result = op_admit_data(op, txn);
     const bool begun = !strays_announce(inode);
     if (result == 0 && (begun || PLANT(META_STRAYS_UNANNOUNCED)))
         result = cut(op, inode);
@@ -105,7 +105,6 @@ static may_yield int commit_step(struct meta_op *op, struct meta_txn *txn, struc
         result = txn_commit(txn);
     if (result == 0)
         result = meta_wait(op->mg, txn->seen_seq);
-    op_unbind(op); /* by Y3, it may end here; the next attempt may have to wait for a fence */
     return result < 0 ? result : -ERR_TXN_ABORTED;
 }
 
@@ -113,7 +112,7 @@ int strays_cut_failed(struct meta_op *op, struct meta_txn *txn, struct txn_inode
 {
     if (!(inode->row.flags & DISK_INODE_CUTTING) && !PLANT(META_STRAYS_UNANNOUNCED))
         return commit_step(op, txn, inode);
-    const int result = op_bind(op, txn);
+    const int result = op_admit_data(op, txn);
     return result < 0 ? result : strays_cut(op, inode);
 }
 

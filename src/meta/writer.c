@@ -53,8 +53,6 @@
  *     holder who was fenced can tell whether others have written since (client/ship.c). The change
  *     number cannot tell: it also counts renames, modes and the cut of his strays. A grant to the
  *     client that had the last one is not counted. Readers may recall its lease again and again.
- * L10. A request that waits for a recall is not bound (op_bind), though an attempt before was. The
- *     holder may have to be fenced, and a fence waits for bound requests.
  *
  * Crash cases. The rows are in the group's log, so a new primary knows all writers. The holder
  * dies, or does not answer: after META_LEASE_NS and a margin it no longer tells its programs that
@@ -222,7 +220,6 @@ int writer_recall(struct meta_op *op, uint64_t ino)
     struct meta_group *mg = op->mg;
     struct writer_recall *recall = recall_find(mg, ino);
     bool crossed = false;
-    op_unbind(op); /* L10 */
     if (recall) {
         bool yields = op->grows && (op->req->flags & META_YIELDS);
         recall->users++;

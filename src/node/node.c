@@ -285,7 +285,6 @@ static void lease_usage(void *context, struct wire_node_beat_req *beat)
 static may_yield void lease_settle(void *context)
 {
     struct node *node = context;
-    meta_service_settle(node->meta); /* first: its requests append, too */
     group_host_settle(node->host);
 }
 static const struct map_lease_ops lease_ops = {lease_replicas, lease_usage, lease_settle};

@@ -9,7 +9,7 @@
  * The primary changes between any two steps, and the next one has the rows.
  * Time. A tick ends each write lease that a mount had asked for before it.
  * Left out. Pages are recalled in one step, and the next primary knows who has them (writer.pml).
- * The fence (fence.pml). L4, L8 and L10, which are about waits. A lease that is prolonged beside a
+ * The fence (fence.pml). L4 and L8, which are about waits. A lease that is prolonged beside a
  * recall. Cold starts.
  *
  * Properties.

@@ -8,7 +8,7 @@
  * Time. A TICK ends each lease that a mount had asked for before it. Then the primary may take the
  * write lease from a holder who has not answered. What he had kept back does not count any more.
  * Left out. The fence that stops such a holder's late writes (fence.pml). Shared write leases
- * (sharer.pml). L4, L8 and L10 of writer.c. A holder who prolongs his lease, gives it up by
+ * (sharer.pml). L4 and L8 of writer.c. A holder who prolongs his lease, gives it up by
  * himself, or has a lease on the attributes, too. Changes of A's own: it believes their answers
  * after a recall, if they know of a later change (K6). A wait between the read of the row and the
  * look of E11.

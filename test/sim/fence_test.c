@@ -7,8 +7,8 @@
  * plain write of the first mount, under way all the time, ends and is there. The primary
  * dies before the fence, or after it, or not at all; the mount comes back soon or late.
  * Then it is fenced again, idle, and comes back when the map has forgotten that: it has to know.
- * Another mount is fenced while a server cuts a file for it: the fence waits for that, and the file
- * has its size and its bytes, or neither. A third one has made a hole, and not told the time of it,
+ * Another mount is fenced while a server cuts a file for it: the file has its size and its
+ * bytes, or neither. A third one has made a hole, and not told the time of it,
  * when others set the file's time: that stays. Arguments: seeds. */
 #include <errno.h>
 #include <fcntl.h>
@@ -21,6 +21,7 @@
 #include "client/client_internal.h"
 #include "cluster.h"
 #include "format/split.h"
+#include "group/group_internal.h"
 #include "node/node_internal.h"
 
 enum {
@@ -51,6 +52,8 @@ struct run {
     uint32_t index;          /* of the object */
     uint32_t primary;        /* members of its group, from 0 */
     uint32_t member;
+    uint32_t group;
+    uint64_t logged; /* its last record before the fence; 0: that is not looked at */
     uint32_t started;
     uint32_t ended;
     uint32_t revoked;
@@ -86,6 +89,7 @@ static bool object_find(struct run *run)
                 run->member = group->members[i].node - 1U;
         }
         run->primary = group->primary - 1;
+        run->group = group->id;
         if (is_apart)
             return true;
     }
@@ -189,10 +193,21 @@ static void start(struct run *run, fiber_fn fn, uint32_t count)
 
 /* ---- the others ------------------------------------------------------------------------------ */
 
+/* F3. The first write is in the log of the object's primary. Reads would wait for it, so they do
+ * not show whether the fence has. */
+static bool is_settled(const struct run *run)
+{
+    const struct cluster_member *primary = &run->cluster.members[run->primary];
+    const struct group *group = run->logged ? group_find(primary->node->host, run->group) : NULL;
+    return !group || group->role != ROLE_PRIMARY || group->applied_seq >= run->logged;
+}
+
 static void fence_fiber(void *arg)
 {
     struct run *run = arg;
     CHECK(map_client_fence(run->asks, run->client->session, env_now_ns() + 30 * NS_PER_S));
+    EXPECT(is_settled(run));
+    run->logged = 0;
     run->done = true;
 }
 
@@ -305,6 +320,8 @@ static void fence_and_compare(struct run *run, struct sim_node *other, enum deat
     sim_run_for(sim, 50 * NS_PER_MS);
     if (death == DIES_BEFORE)
         cluster_crash(cluster, run->primary);
+    else
+        run->logged = group_last(group_find(cluster->members[run->primary].node->host, run->group));
     fence(run, heals);
     step(run, other, read_fiber);
     set_slow(run, false);
