@@ -47,6 +47,21 @@ def moved(here, there):
     os.close(held)
 
 
+def moved_back(here, there):
+    """The directory returns to its old name, by a rename that had a stand-in for it. It has one node again after that."""
+    for name in ("back/dir", "away"):
+        os.makedirs(f"{here}/{name}")
+    os.close(os.open(f"{here}/back/dir/file", os.O_CREAT))
+    held = os.open(f"{here}/back/dir", os.O_PATH)
+    os.rename(f"{there}/back/dir", f"{there}/away/dir")
+    os.rename(f"{here}/away/dir", f"{here}/back/dir")
+    for _ in range(3):
+        os.listdir(f"{here}/back/dir")
+        check(outcome(os.rename, f"{here}/back/dir", f"{here}/back/dir/file") == "EINVAL", "a move below itself")
+    check(os.readlink(f"/proc/self/fd/{held}") == f"{here}/back/dir", "the kernel has followed")
+    os.close(held)
+
+
 def passed_through(here, there):
     """A mkdir finds the directory on its way."""
     os.makedirs(f"{here}/a/way/below")
@@ -234,7 +249,7 @@ def tree(top):
 def test():
     demo = Cluster()
     with demo.second_mount() as other, concurrent.futures.ThreadPoolExecutor(THREADS) as pool:
-        for scene in (moved, passed_through, removed):
+        for scene in (moved, moved_back, passed_through, removed):
             scene(demo.mnt, other)
         next_daemon(demo, other)
         spared(demo, other)

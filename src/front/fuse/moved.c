@@ -436,13 +436,16 @@ void fuse_moved_forgets(struct fuse_front *front, uint64_t node, uint64_t lookup
     dir->checker = 0;
 }
 
-/* True: the kernel has let go of the directory. */
-static may_yield bool shake_off(struct fuse_request *request, uint64_t ino)
+/* True: the kernel has let go of the directory. It may be back at the name that is being looked up.
+ * A notice for that one would land after our answer, and the row would stay unsure for ever. */
+static may_yield bool shake_off(struct fuse_request *request, struct slice name, uint64_t ino)
 {
     struct fuse_front *front = request->front;
     const struct fuse_inode *dir = fuse_inode_find(front, ino);
     if (!dir)
         return true;
+    if (dir->place.dir == request->node && slice_equal(dir->place.name, name))
+        return is_let_go(request, ino);
     struct fuse_notice *notice = fuse_forget_name(front, dir->place.dir, dir->place.name, 0);
     (void)fuse_notice_await(notice, env_now_ns() + FORGET_NS);
     fuse_notice_put(notice);
@@ -488,7 +491,7 @@ static may_yield bool is_found_twice(struct fuse_request *request, const struct 
     struct fuse_looked *row = own_looked(request);
     if (row->pid == request->head.pid && row->ino == ino && row->dir == place->dir &&
         !fuse_looked_is(row, place) && !PLANT(FUSE_DIR_MOVED_TWICE) && caller_renames(request) &&
-        !shake_off(request, ino))
+        !shake_off(request, place->name, ino))
         return true;
     row->pid = request->head.pid;
     fuse_looked_set(row, place, ino);
@@ -532,7 +535,7 @@ int fuse_reply_dir(struct fuse_request *request, const struct client_place *plac
     if (!twice && !is_dead(request, attr->ino) &&
         fuse_dir_is_elsewhere(front, attr->ino, there.dir)) {
         const bool above = fuse_dir_is_above(front, attr->ino, there.dir);
-        stays = above || !shake_off(request, attr->ino);
+        stays = above || !shake_off(request, place->name, attr->ino);
         if (stays && (above || has_no_other_try(request)))
             stand_in = new_stand_in(front, &there, attr);
     }
