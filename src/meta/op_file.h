@@ -6,10 +6,6 @@
 
 #include "meta/op.h"
 
-/* The data are changed before the inode's row. So everybody else has to forget the old one first,
- * and nobody gets a lease until the change has happened. -ERR_LEASED: begin anew. */
-must_check int op_begin_to_show(struct meta_op *op, struct meta_txn *txn,
-                                const struct txn_inode *inode);
 /* Change the size. Bytes in objects behind it are cut after the commit. */
 may_yield must_check int op_resize(struct meta_op *op, struct meta_txn *txn,
                                    struct txn_inode *inode, uint64_t size);

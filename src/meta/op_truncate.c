@@ -19,7 +19,6 @@
 #include "meta/clone.h"
 #include "meta/feed.h"
 #include "meta/op_file.h"
-#include "meta/recall.h"
 #include "meta/relocate.h"
 #include "meta/stray.h"
 #include "meta/writer.h"
@@ -93,19 +92,6 @@ static may_yield int resize_inline(struct meta_txn *txn, struct txn_inode *inode
     op_inline_store(txn, inode, data, (uint32_t)size);
     inode->row.flags |= size > 0 ? DISK_INODE_FILLED : 0;
     inode->row.size = size;
-    return 0;
-}
-
-int op_begin_to_show(struct meta_op *op, struct meta_txn *txn, const struct txn_inode *inode)
-{
-    const struct lease_item item = {.ino = inode->ino, .change = inode->row.change, .data = true};
-    txn->change.count = 0;
-    lease_change_add(&txn->change, &item);
-    if (recall_due(op->mg, &txn->change))
-        return -ERR_LEASED;
-    txn->change.count = 0;
-    txn->change.shows = true;
-    lease_rest(&op->service->leases, inode->ino, env_now_ns());
     return 0;
 }
 

@@ -6,7 +6,7 @@
  *
  * Way. A few objects at a time, from the first one on. The inode's row says how far it has come
  * (struct file_place), and clients learn that with the attributes. For a step, the file's writer
- * gives its lease back, and all others forget the attributes, as for a truncation; then servers of
+ * gives its lease back, and all others forget the attributes; then servers of
  * data copy among themselves. The old objects stay until the whole file has moved.
  *
  *     before      [old 0][old 1][old 2][old 3]          place: before=2
@@ -39,8 +39,9 @@
 #include "base/plant.h"
 #include "group/job.h"
 #include "meta/clone.h"
-#include "meta/op_file.h"
+#include "meta/op.h"
 #include "meta/orphan.h"
+#include "meta/recall.h"
 #include "meta/writer.h"
 
 enum { STEP = 4, OBJECT_BLOCKS = OBJECT_BYTES / DATA_BLOCK_BYTES };
@@ -226,6 +227,21 @@ static may_yield int clean(struct meta_op *op, struct txn_inode *inode)
                               env_now_ns() + META_DATA_PATIENCE_NS);
 }
 
+/* The data are changed before the inode's row. So everybody else has to forget the old one first,
+ * and nobody gets a lease until the change has happened. -ERR_LEASED: begin anew. */
+static int begin_to_show(struct meta_op *op, struct meta_txn *txn, const struct txn_inode *inode)
+{
+    const struct lease_item item = {.ino = inode->ino, .change = inode->row.change, .data = true};
+    txn->change.count = 0;
+    lease_change_add(&txn->change, &item);
+    if (recall_due(op->mg, &txn->change))
+        return -ERR_LEASED;
+    txn->change.count = 0;
+    txn->change.shows = true;
+    lease_rest(&op->service->leases, inode->ino, env_now_ns());
+    return 0;
+}
+
 may_yield int op_relocate(struct meta_op *op, struct meta_txn *txn)
 {
     struct txn_inode *inode;
@@ -252,7 +268,7 @@ may_yield int op_relocate(struct meta_op *op, struct meta_txn *txn)
         return 0;
     }
     if (result == 0)
-        result = op_begin_to_show(op, txn, inode);
+        result = begin_to_show(op, txn, inode);
     if (result == 0)
         result = op_admit_data(op, txn);
     if (result == 0)
