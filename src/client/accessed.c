@@ -1,32 +1,42 @@
 /* SPDX-License-Identifier: MIT */
-/* Times of access.
+/* Times of access (meta/accessed.c has the server's side).
  *
- * Problem. A read changes the time of access of what is read. It must not cost a request for that,
- * nor take leases from others.
+ * Problem. A read changes the time of access of what is read. Other mounts have to see that at
+ * once, and yet most reads must not cost a request for it.
  *
  * Way. As with relatime on a local file system, a read counts only if nobody has read since the
- * last change, or for a day (wire_read_counts). Such a read is noted here, and this client shows
- * its time at once. LATE_NS later it leaves with the closed files (release.c), so that files that
- * are written and read in turn cost a request a second. The server changes the row without a word
- * to others: who has attributes sees the new time when its lease ends.
+ * last change, or for a day (wire_read_counts). This client shows its time at once. When the server
+ * hears of it depends on who can see the inode without asking us:
  *
- * A time that a program sets stands against all reads that came before. So a read says which change
- * of the inode its reader knew, and the server drops it if the time was set later (op_release).
+ *     the inode is                      the time leaves
+ *     unwatched (K9 in known.c)         with the next closes (release.c)
+ *     written by us, or delegated       after LATE_NS: files are written and read in turn
+ *     seen without leases (relaxed)     after LATE_NS
+ *     anything else                     now, and the read waits
  *
- * Failures. The process dies: the times of the last second are lost. More than CLIENT_CLOSED_MAX
- * reads are on their way: those of others are lost.
+ * Invariants.
+ * Q1. The server has the time before we answer a recall of the inode, or give up its write lease or
+ *     its delegation.
+ * Q2. A read that waits is shown only afterwards. So a second one here waits, too.
+ * Q3. A read says which change of the inode its reader knew (U5 in meta/accessed.c).
  *
- * Limits. If another client sets the time within SHOWN_NS after a read here, this one shows the
- * time of the read for so long. */
+ * Failures. The process dies: the times of the last second are lost. Servers do not answer within
+ * TELL_NS, or FLUSH_NS for Q1: the time comes late.
+ *
+ * Limits. If another client sets the time within SHOWN_NS after a read here, a relaxed client shows
+ * the time of the read for so long. */
 #include "client/client_internal.h"
 
 #include <sys/stat.h>
 
 #include "base/assert.h"
 #include "base/hash.h"
+#include "base/plant.h"
 
 #define LATE_NS  NS_PER_S
-#define SHOWN_NS (3 * NS_PER_S) /* by then the server has it */
+#define SHOWN_NS (3 * NS_PER_S)      /* by then the server has it */
+#define TELL_NS  (3 * META_LEASE_NS) /* another client may have to be waited out */
+#define FLUSH_NS (META_LEASE_NS / 4)
 #define FULL_NS  (20 * NS_PER_MS)
 
 static struct client_access *row_of(struct client *client, uint64_t ino)
@@ -73,11 +83,19 @@ void client_accesses_init(struct client *client)
         list_init(&client->accesses.rows[i].link);
 }
 
-void client_accesses_send(struct client *client)
+bool client_accesses_send(struct client *client)
 {
-    struct list *unsent = &client->accesses.unsent;
-    while (!list_empty(unsent) && send(client, list_first(unsent, struct client_access, link)))
-        continue;
+    struct client_access *row, *next;
+    list_for_each_safe (row, next, &client->accesses.unsent, link) {
+        if (!delegated_is_unsent(client, row->ino) && !send(client, row))
+            return false;
+    }
+    return true;
+}
+
+uint32_t client_access_flag(const struct client *client)
+{
+    return client->options.noatime ? 0 : META_ACCESSES;
 }
 
 bool client_access_counts(struct client *client, const struct wire_attr *attr)
@@ -90,23 +108,106 @@ bool client_access_counts(struct client *client, const struct wire_attr *attr)
            wire_read_counts(&shown, client_now(client));
 }
 
-void client_accessed(struct client *client, const struct wire_attr *attr)
+/* Have the row show the read. If it has another inode's, that leaves now. False: it cannot. */
+static bool show(struct client *client, const struct wire_release *read)
 {
-    struct client_access *row = row_of(client, attr->ino);
-    if (!client_access_counts(client, attr))
-        return;
-    if (row->ino != attr->ino && !list_empty(&row->link) && !send(client, row))
-        list_remove(&row->link); /* lost */
-    /* By our clock the read may seem to come before the change that it has seen. */
-    row->atime.ns = MAX(client_now(client).ns, attr->ctime.ns + 1);
-    delegated_accessed(client, attr->ino, row->atime);
-    row->change = attr->change;
-    row->ino = attr->ino;
+    struct client_access *row = row_of(client, read->ino);
+    if (row->ino != read->ino && !list_empty(&row->link) &&
+        (delegated_is_unsent(client, row->ino) || !send(client, row)))
+        return false;
+    row->ino = read->ino;
+    row->change = read->change;
+    row->atime = read->atime;
+    delegated_accessed(client, read->ino, read->atime);
+    return true;
+}
+
+static void send_late(struct client *client, struct client_access *row)
+{
     if (!list_empty(&row->link))
         return; /* the server hears of the last read */
     row->due_ns = env_now_ns() + LATE_NS;
     list_push_back(&client->accesses.unsent, &row->link);
     arm(&client->accesses, 0);
+}
+
+/* Q2. An earlier read of another client may have set the time. If the server keeps the old one, as
+ * on a full store, ours is shown: else each read would ask again. */
+static may_yield void tell(struct client *client, struct wire_release read, struct file_time old)
+{
+    struct meta_call meta = {
+        .type = RPC_RELEASE,
+        .req = {.ino = read.ino, .flags = META_ACCESSES},
+        .value = slice_of(&read, sizeof read),
+        .optional = true,
+        .deadline_ns = env_now_ns() + TELL_NS,
+    };
+    const bool told = meta_call_plain(client, NULL, &meta) == 0;
+    if (told && meta.rep.attr.atime.ns > old.ns)
+        read.atime = meta.rep.attr.atime;
+    if (!show(client, &read))
+        known_recalled(client, read.ino, 0); /* so the next use asks */
+    else if (!told)
+        send_late(client, row_of(client, read.ino));
+}
+
+/* Does the server ask us before anybody else sees the inode, for as long as we like? */
+static bool is_ours(struct client *client, uint64_t ino)
+{
+    const struct client_inode *inode = client_inode_find(client, ino);
+    return (inode && held_writes(inode)) || delegated_is_ours(client, ino);
+}
+
+void client_accessed(struct client *client, const struct wire_attr *attr, uint64_t unwatched_ns)
+{
+    if (!client_access_counts(client, attr))
+        return;
+    /* By our clock the read may seem to come before the change that it has seen. */
+    const struct wire_release read = {.ino = attr->ino,
+                                      .change = attr->change,
+                                      .atime = {MAX(client_now(client).ns, attr->ctime.ns + 1)}};
+    struct client_access *row = row_of(client, read.ino);
+    const bool has_time =
+        client->options.believe_ns || client->options.brief || is_ours(client, read.ino);
+    if (has_time && show(client, &read))
+        send_late(client, row);
+    else if (!known_is_unwatched(client, read.ino, unwatched_ns) ||
+             !client_closed_has_room(client) || !show(client, &read) || !send(client, row))
+        tell(client, read, attr->atime);
+}
+
+void client_accessed_by(struct client *client, const struct meta_call *meta)
+{
+    const struct wire_attr *attr = &meta->rep.attr;
+    client_accessed(client, attr, attr->flags & ATTR_UNWATCHED ? meta->asked_ns : 0);
+}
+
+/* Q1. A row that finds no room waits for that. */
+static may_yield void flush(struct client *client, uint64_t ino, bool of_group)
+{
+    const uint64_t end_ns = env_now_ns() + FLUSH_NS;
+    struct client_access *row = row_of(client, ino);
+    bool is_left;
+    if (PLANT(CLIENT_READS_KEPT))
+        return;
+    do {
+        is_left = of_group ? !client_accesses_send(client)
+                           : row->ino == ino && !list_empty(&row->link) && !send(client, row);
+        if (is_left)
+            client_closed_drain(client, MIN(env_now_ns() + FULL_NS, end_ns));
+    } while (is_left && env_now_ns() < end_ns);
+    client_closed_await_reads(client, ino, of_group, end_ns);
+}
+
+void client_access_flush(struct client *client, uint64_t ino)
+{
+    if (!delegated_is_ours(client, ino) && !delegated_is_unsent(client, ino))
+        flush(client, ino, false);
+}
+
+void client_accesses_flush(struct client *client, uint64_t ino)
+{
+    flush(client, ino, true);
 }
 
 void client_access_show(struct client *client, struct wire_attr *attr)

@@ -9,6 +9,7 @@
 #include "format/wire_meta.h"
 
 struct client;
+struct meta_call;
 
 enum { CLIENT_ACCESSES = 1024 };
 
@@ -29,13 +30,22 @@ struct client_accesses {
 void client_accesses_init(struct client *client);
 /* Would a read of what has these attributes change the time of access? */
 bool client_access_counts(struct client *client, const struct wire_attr *attr);
-/* A program has read from it. */
-void client_accessed(struct client *client, const struct wire_attr *attr);
+/* For a request that comes before a read: META_ACCESSES, or 0. */
+uint32_t client_access_flag(const struct client *client);
+/* A program has read from it. unwatched_ns: when we asked the last question whose answer had
+ * ATTR_UNWATCHED; or 0. */
+may_yield void client_accessed(struct client *client, const struct wire_attr *attr,
+                               uint64_t unwatched_ns);
+/* The same, if the call was the read, and its answer has the attributes. */
+may_yield void client_accessed_by(struct client *client, const struct meta_call *meta);
+/* Wait until the server has the time of the inode; or those of all inodes of its group (Q1). */
+may_yield void client_access_flush(struct client *client, uint64_t ino);
+may_yield void client_accesses_flush(struct client *client, uint64_t ino);
 /* An answer about the inode may lack the time of a read here. */
 void client_access_show(struct client *client, struct wire_attr *attr);
 /* A program sets the time. */
 void client_access_forget(struct client *client, uint64_t ino);
-/* Have servers told now, as far as there is room. */
-void client_accesses_send(struct client *client);
+/* Have servers told now. False: there was no room for all. */
+bool client_accesses_send(struct client *client);
 
 #endif

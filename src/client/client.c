@@ -274,7 +274,7 @@ void client_flush_all(struct client *client)
     }
     client->ends = true;
     delegated_end(client, deadline_ns);
-    client_accesses_send(client);
+    (void)client_accesses_send(client); /* the others are lost */
     client_closed_drain(client, deadline_ns);
     cache_log_drain(client->cache, deadline_ns);
 }

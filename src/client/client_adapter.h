@@ -101,7 +101,7 @@ void client_file_quiet(struct client_file *file);
 /* Would a read change the time of access? Then an adapter that goes on with pages of the file says
  * so when a program may have read them: client_read is not called for these. */
 bool client_read_counts(const struct client_file *file);
-void client_read_elsewhere(struct client_file *file);
+may_yield void client_read_elsewhere(struct client_file *file);
 /* Has another file of its inode been opened here for that use? */
 bool client_file_beside(const struct client_file *file, enum client_use use);
 /* Is the file or directory open here? */

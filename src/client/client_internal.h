@@ -29,8 +29,7 @@ enum {
     CLIENT_CHECKSUM_TRIES = 2, /* reads of a block that fails its checksum */
     CLIENT_SYMLINKS_MAX = 40,
     CLIENT_LOOKUP_TRIES = 4, /* of a name that is being replaced */
-    CLIENT_CLOSED_MAX = 512,
-    CLIENT_DIR_ATTRS = 256, /* and states that adapters got: */
+    CLIENT_DIR_ATTRS = 256,  /* and states that adapters got: */
     CLIENT_STATES = 4096,
     CLIENT_RECALLS = 4096,
 };
@@ -45,16 +44,6 @@ enum {
 #define CLIENT_DUTY_NS        (30 * NS_PER_S)
 #define CLIENT_END_NS         (2 * NS_PER_S) /* client_flush_all */
 #define CLIENT_LEAVE_NS       NS_PER_S       /* client_leave */
-
-/* Registrations of closed files that their primaries do not know of yet (release.c). */
-struct client_closed {
-    struct wire_release rows[CLIENT_CLOSED_MAX];
-    uint32_t count;
-    uint32_t flying;    /* rows on their way, not in rows[] */
-    struct list failed; /* flights that are to be sent again */
-    struct timer timer;
-    struct waitq landed;
-};
 
 struct client {
     struct rpc *rpc;
@@ -182,6 +171,7 @@ struct client_inode {
     struct wire_attr attr;
     uint64_t attr_at_ns;            /* when attr was the truth, */
     uint32_t attr_life;             /* and in which life of its group's memory (dirty.c) */
+    uint64_t unwatched_ns;          /* when an open was sent that got ATTR_UNWATCHED */
     struct fiber_mutex meta_lock;   /* one setattr or truncate at a time */
     struct fiber_mutex late_lock;   /* one request with a lazy time; a recall may wait for it */
     struct fiber_mutex writer_lock; /* one request for the write lease, or that ends it: the server

@@ -315,7 +315,8 @@ int delegated_before(struct client *client, struct meta_call *meta, bool changes
         return 0;
     const uint64_t deadline_ns = delegated_deadline_ns(client, meta);
     if (!changes) {
-        const bool is_plain = meta->type == RPC_STATFS || meta->type == RPC_RELEASE;
+        const bool is_plain = meta->type == RPC_STATFS ||
+                              (meta->type == RPC_RELEASE && !(meta->req.flags & META_ACCESSES));
         return is_plain || send_steps_of(client, meta->req.ino, deadline_ns) ? 0 : -EIO;
     }
     return prepare_change(client, meta, deadline_ns) ? 0 : -EIO;
@@ -368,6 +369,12 @@ bool delegated_hides(const struct client *client, uint64_t ino)
 bool delegated_is_ours(const struct client *client, uint64_t ino)
 {
     return client->delegated && image_ours(client->delegated, ino);
+}
+
+bool delegated_is_unsent(const struct client *client, uint64_t ino)
+{
+    const struct image_inode *inode = client->delegated ? image_find(client->delegated, ino) : NULL;
+    return inode && inode->home->group->sent < inode->last;
 }
 
 void delegated_accessed(struct client *client, uint64_t ino, struct file_time atime)

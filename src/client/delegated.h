@@ -32,6 +32,8 @@ void delegated_after(struct client *client, const struct meta_call *meta, int re
 bool delegated_hides(const struct client *client, uint64_t ino);
 /* Does the image answer for it? */
 bool delegated_is_ours(const struct client *client, uint64_t ino);
+/* May the server lack steps that concern the inode, or the inode itself? */
+bool delegated_is_unsent(const struct client *client, uint64_t ino);
 /* A program has read the inode at that time. */
 void delegated_accessed(struct client *client, uint64_t ino, struct file_time atime);
 

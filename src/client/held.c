@@ -212,6 +212,11 @@ bool held_alone(const struct client_inode *inode)
     return inode->held.recalls == 0 && has_writer(inode, true);
 }
 
+bool held_writes(const struct client_inode *inode)
+{
+    return has_writer(inode, false);
+}
+
 bool held_has_room(const struct client_inode *inode, uint64_t end)
 {
     const struct map_view *view = map_client_view(inode->client->map);

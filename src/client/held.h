@@ -75,6 +75,8 @@ bool held_has_room(const struct client_inode *inode, uint64_t end);
 may_yield must_check int held_take_room(struct client_inode *inode, uint64_t end);
 /* Do we have the write lease alone, and does nobody want it? */
 bool held_alone(const struct client_inode *inode);
+/* Do we have the write lease, alone or with others? Also while it is being recalled. */
+bool held_writes(const struct client_inode *inode);
 /* Would a recall wait for a write that still has to ask for the lease? */
 bool held_owes_write(const struct client_inode *inode);
 /* Will servers refuse all changes of the file: is it immutable, or retained (map/retain.c)? */

@@ -172,6 +172,7 @@ bool client_inode_is_written(const struct client_inode *inode)
 
 int client_inode_end_writer(struct client_inode *inode)
 {
+    client_access_flush(inode->client, inode->ino);
     fiber_mutex_lock(&inode->writer_lock);
     fiber_mutex_lock(&inode->late_lock);
     bool again = inode->held.writer != CLIENT_READS_ONLY; /* it is ours again */
@@ -253,6 +254,8 @@ void client_serve_recall(void *context, struct rpc_request *request)
     }
     if ((req->flags & RECALL_LEASE) && client->forget)
         client->forget(client->forget_context, req->ino, request->tail, false);
+    if (result == 0)
+        client_access_flush(client, req->ino);
     rpc_reply(request, result, result < 0 ? NULL : &reply, (struct slice){0},
               (struct buf_slice){0});
 }

@@ -41,6 +41,8 @@
  *     A cut is noted, too. A new process takes each open file for cut.
  * K8. What was read ahead is used only under a lease, and not if we have changed it since. It may
  *     be older than K3 allows, so its flags say its age. Adapters keep it that much shorter.
+ * K9. An inode is unwatched for half a lease, so that the time of a read arrives in the other half
+ *     (accessed.c). Any recall ends that, and so does a new map: it may name another primary.
  *
  * With believe_ns (relaxed mounts) there are no leases: answers are used for that long. Commands
  * take none, either (client_options.brief): servers name those who have leases in their tables,
@@ -60,7 +62,7 @@
 #include "base/mem.h"
 #include "base/plant.h"
 
-enum { WHOLE = 1, TO_PASS_ON = 10 };
+enum { WHOLE = 1, HALF = 2, TO_PASS_ON = 10 };
 enum { AGE_SHIFT = 24 }; /* the flags from there on count AGE_NS; servers set none of them */
 #define AGE_NS    (META_LEASE_NS / 250)
 #define ANY_LINKS 0 /* in place of an inode: those that lose a name, which no request names */
@@ -165,6 +167,11 @@ static bool usable(const struct client *client, const struct wire_attr *attr, ui
                    uint32_t part)
 {
     return env_now_ns() < until_ns(client, attr->ino, attr->flags & ATTR_LEASED, asked_ns, part);
+}
+
+bool known_is_unwatched(const struct client *client, uint64_t ino, uint64_t asked_ns)
+{
+    return client->map_ns < asked_ns && env_now_ns() < until_ns(client, ino, true, asked_ns, HALF);
 }
 
 /* ---- open inodes ------------------------------------------------------------------------- */

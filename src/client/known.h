@@ -33,6 +33,8 @@ struct client_state {
 bool known_attr(struct client *client, uint64_t ino, struct wire_attr *ret_attr);
 /* The same for an inode whose write lease we have alone: its size and times are what we say. */
 bool known_alone(const struct client_inode *inode, struct wire_attr *ret_attr);
+/* The answer to a question sent at asked_ns had ATTR_UNWATCHED. Is that still so (K9)? */
+bool known_is_unwatched(const struct client *client, uint64_t ino, uint64_t asked_ns);
 /* May reads and writes go by the size in inode->attr? */
 bool known_size(const struct client_inode *inode);
 /* The same, for a use that ends before the write lease can. */

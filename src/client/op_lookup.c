@@ -236,7 +236,8 @@ int client_lookup(struct client *client, const struct client_cred *cred, uint64_
 int client_readlink(struct client *client, const struct client_cred *cred, uint64_t ino,
                     char *target, uint32_t *ret_bytes)
 {
-    struct meta_call meta = {.type = RPC_READLINK, .req.ino = ino};
+    struct meta_call meta = {.type = RPC_READLINK,
+                             .req = {.ino = ino, .flags = client_access_flag(client)}};
     int result = meta_call(client, cred, &meta);
     if (result == 0 && (meta.tail.bytes == 0 || meta.tail.bytes > META_SYMLINK_MAX))
         result = -ERR_CORRUPT_WIRE;
@@ -245,7 +246,7 @@ int client_readlink(struct client *client, const struct client_cred *cred, uint6
         target[meta.tail.bytes] = 0;
         *ret_bytes = meta.tail.bytes;
         if (meta.rep.attr_valid && meta.rep.attr.ino == ino)
-            client_accessed(client, &meta.rep.attr);
+            client_accessed_by(client, &meta);
     }
     meta_call_fini(&meta);
     return result;

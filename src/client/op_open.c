@@ -198,6 +198,8 @@ static may_yield int open_file(struct client *client, const struct client_cred *
     };
     if (meta.req.flags & META_READS)
         meta.req.flags |= META_WANT_DATA;
+    if (meta.req.flags & (META_READS | META_EXECS))
+        meta.req.flags |= client_access_flag(client);
     if (client->forget && (meta.req.flags & ACCESS & ~META_UNWRITTEN) == META_READS)
         meta.req.flags |= META_PAGES;
     int result = dropped_await(client, ino);
@@ -221,6 +223,8 @@ static may_yield int open_file(struct client *client, const struct client_cred *
     }
     struct client_inode *inode = client_inode_take(client, ino);
     known_learn_inode(inode, &meta, asked_ns);
+    if (attr->flags & ATTR_UNWATCHED)
+        inode->unwatched_ns = asked_ns;
     bool newest = inode->attr.change == attr->change;
     if (newest && client_inode_inline(inode) && meta.tail.bytes == attr->size)
         known_learn_bytes(inode, meta.tail, asked_ns);

@@ -284,7 +284,7 @@ int client_read_to(struct client_file *file, uint64_t offset, uint32_t bytes, vo
     if (result == 0 && !file->quiet) {
         struct wire_attr attr = inode->attr;
         behind_show(inode, &attr);
-        client_accessed(inode->client, &attr);
+        client_accessed(inode->client, &attr, inode->unwatched_ns);
     }
     client_inode_put(inode);
     if (result == 0)
@@ -308,5 +308,5 @@ void client_read_elsewhere(struct client_file *file)
 {
     struct wire_attr attr;
     client_file_attr(file, &attr);
-    client_accessed(file->client, &attr);
+    client_accessed(file->client, &attr, file->inode->unwatched_ns);
 }

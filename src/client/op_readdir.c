@@ -42,6 +42,8 @@ static may_yield int read_page(struct client *client, const struct client_cred *
         meta.req.flags |= META_WANT_ATTR;
     if (ahead)
         meta_call_optional(&meta);
+    else if (!client->options.nodiratime)
+        meta.req.flags |= client_access_flag(client);
     const uint64_t asked_ns = env_now_ns();
     int result = meta_call(client, cred, &meta);
     if (result < 0) {
@@ -50,7 +52,7 @@ static may_yield int read_page(struct client *client, const struct client_cred *
     }
     const bool has_attr = meta.rep.attr_valid && meta.rep.attr.ino == what->dir;
     if (has_attr && !ahead)
-        client_accessed(client, &meta.rep.attr);
+        client_accessed_by(client, &meta);
     *ret_page = (struct client_dir_page){
         .client = client,
         .reply = meta.call.rpc.reply,

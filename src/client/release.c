@@ -36,7 +36,8 @@ enum {
 
 struct flight {
     struct rpc_async async;
-    struct list link; /* in closed->failed, while it is not in the air */
+    struct list link;    /* in closed->failed, while it is not in the air */
+    struct list reading; /* in closed->reading, if it has times of access */
     struct client *client;
     uint32_t count;
     struct wire_release rows[RELEASE_ROWS_MAX];
@@ -65,6 +66,7 @@ static void flight_landed(struct rpc_async *async)
         return;
     }
     closed->flying -= flight->count;
+    list_remove(&flight->reading);
     mem_free(flight);
     waitq_wake_all(&closed->landed);
 }
@@ -125,7 +127,10 @@ void client_closed_send(struct client *client, uint64_t ino)
             flight = mem_alloc(sizeof *flight);
             flight->client = client;
             flight->count = 0;
+            list_init(&flight->reading);
         }
+        if (closed->rows[i].open_id == 0 && list_empty(&flight->reading))
+            list_push_back(&closed->reading, &flight->reading);
         flight->rows[flight->count++] = closed->rows[i];
     }
     closed->flying += closed->count - kept;
@@ -159,14 +164,20 @@ static void timer_due(struct timer *timer)
 void client_closed_init(struct client *client)
 {
     list_init(&client->closed.failed);
+    list_init(&client->closed.reading);
     timer_init(&client->closed.timer, timer_due);
     waitq_init(&client->closed.landed);
+}
+
+bool client_closed_has_room(const struct client *client)
+{
+    return client->closed.count + client->closed.flying < CLIENT_CLOSED_MAX;
 }
 
 bool client_closed_put(struct client *client, const struct wire_release *row)
 {
     struct client_closed *closed = &client->closed;
-    if (closed->count + closed->flying >= CLIENT_CLOSED_MAX)
+    if (!client_closed_has_room(client))
         return false;
     closed->rows[closed->count++] = *row;
     arm(closed);
@@ -191,4 +202,42 @@ void client_closed_drain(struct client *client, uint64_t deadline_ns)
         send_rows(client);
     while (closed->count + closed->flying > 0 && env_now_ns() < deadline_ns) /* R3 sends again */
         (void)waitq_wait(&closed->landed, deadline_ns);
+}
+
+struct wanted {
+    const struct client *client;
+    uint64_t ino;
+    bool of_group;
+};
+
+static bool has_read(const struct wanted *wanted, const struct wire_release *rows, uint32_t count)
+{
+    const struct map_group *group = wanted->of_group ? group_of(wanted->client, wanted->ino) : NULL;
+    for (uint32_t i = 0; i < count; i++) {
+        if (rows[i].open_id == 0 &&
+            (group ? group_of(wanted->client, rows[i].ino) == group : rows[i].ino == wanted->ino))
+            return true;
+    }
+    return false;
+}
+
+static bool is_flying(const struct wanted *wanted)
+{
+    const struct flight *flight;
+    list_for_each (flight, &wanted->client->closed.reading, reading) {
+        if (has_read(wanted, flight->rows, flight->count))
+            return true;
+    }
+    return false;
+}
+
+void client_closed_await_reads(struct client *client, uint64_t ino, bool of_group,
+                               uint64_t deadline_ns)
+{
+    struct client_closed *closed = &client->closed;
+    const struct wanted wanted = {client, ino, of_group};
+    while (has_read(&wanted, closed->rows, closed->count))
+        client_closed_send(client, ino);
+    while (is_flying(&wanted) && waitq_wait(&closed->landed, deadline_ns) == 0)
+        continue;
 }

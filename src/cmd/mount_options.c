@@ -72,7 +72,7 @@ static const struct {
     {.name = "noowner"},
     {.name = "nogroup"},
     /* The kernel reads from its pages without a word, so there is no strictatime: it means
-     * relatime. Times are sent late in any case. */
+     * relatime. */
     {"noatime", FLAGS, .set = MS_NOATIME, .clear = MS_RELATIME},
     {"atime", FLAGS, .clear = MS_NOATIME},
     {"nodiratime", FLAGS, .set = MS_NODIRATIME},

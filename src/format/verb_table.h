@@ -125,7 +125,8 @@ META_VERB(RENAME, rename, 51, CHANGE, META_VERB_NAME | META_VERB_NAME2 | META_VE
  * (op_check_open). With META_BY_PROGRAM: -ETXTBSY (op_check_busy). */
 META_VERB(OPEN, open, 52, READ, 0)
 /* ino, value = struct wire_release[], all of its group -> nothing. What a client tells late,
- * because nobody waits for it. With META_LEAVES: that it ends. */
+ * because nobody waits for it. With META_LEAVES: that it ends. With META_ACCESSES: one read of ino,
+ * which waits -> attr.atime, or 0 if the group takes no reads now. */
 META_VERB(RELEASE, release, 53, READ, 0)
 /* ino dir, offset = cookie (0: start), size = bytes -> attr of dir, struct wire_dirent[] in
  * the tail */

@@ -55,6 +55,7 @@ enum wire_attr_flags {
     ATTR_SPLIT = 4096, /* these are of one shard of a directory (meta/shard.c); place: all shards */
     ATTR_STRAYS = 8192,   /* objects may have bytes behind the end: send META_GAP (meta/stray.c) */
     ATTR_CUTTING = 16384, /* no longer sent; level 2 has the number */
+    ATTR_UNWATCHED = 32768, /* of answers: a read may be told of later (meta/accessed.c) */
 };
 #define ATTR_FIXED (ATTR_IMMUTABLE | ATTR_APPEND_ONLY)
 /* What is true of the inode, whoever asks. */
@@ -134,7 +135,8 @@ enum wire_meta_flags {
     META_WANT_DATA = 32,  /* OPEN for reading: return inline data in the tail */
     META_AHEAD = 32,      /* GROW: size is how far the caller is about to write */
     META_WANT_ATTR = 64,  /* READDIR: entries with attributes where at hand */
-    META_GAP = 64, /* GROW: the caller is about to write behind the end, and to leave a gap */
+    META_GAP = 64,       /* GROW: the caller is about to write behind the end, and to leave a gap */
+    META_ACCESSES = 128, /* OPEN, READDIR, READLINK: a read would count. RELEASE: one waits */
     META_XATTR_CREATE = 128,
     META_XATTR_REPLACE = 256,
     META_RETRY = 512, /* this may be a repetition: look the result up first */

@@ -69,6 +69,7 @@ struct lease {
     uint64_t key;            /* of an inode its number; of a name (E6) name_key */
     uint64_t session;
     uint64_t granted_ns;
+    uint64_t reads_ns; /* until then, it may have reads to tell of */
 };
 
 /* All holders of an item but one were told at that time that it changes. */
@@ -362,6 +363,39 @@ bool lease_held_elsewhere(const struct leases *leases, const struct lease_item *
     struct holders found = {.all = &one, .room = 1, .but = but, .now_ns = now_ns};
     add_holders(leases, item->name.bytes > 0 ? name_key(item) : item->ino, &found);
     return found.count > 0;
+}
+
+bool lease_unwatch(struct leases *leases, uint64_t ino, uint64_t session, uint64_t now_ns)
+{
+    const struct lease_item item = {.ino = ino};
+    if (!held(leases, ino, session, now_ns) ||
+        (lease_held_elsewhere(leases, &item, session, now_ns) && !PLANT(META_WATCHER_UNSEEN)))
+        return false;
+    keep(leases, ino, session, now_ns);
+    find(leases, ino, session)->reads_ns = now_ns + TERM_NS;
+    return true;
+}
+
+bool lease_reader(const struct leases *leases, uint64_t ino, uint64_t but, uint64_t now_ns,
+                  struct lease_holder *ret_reader)
+{
+    struct htable_node *node;
+    for (node = htable_first(&leases->rows, hash_u64(ino)); node; node = htable_next(node)) {
+        const struct lease *lease = container_of(node, struct lease, node);
+        if (lease->key == ino && lease->session != but && now_ns < lease->reads_ns &&
+            counts(leases, lease, now_ns)) {
+            *ret_reader = (struct lease_holder){lease->session, lease->reads_ns};
+            return true;
+        }
+    }
+    return false;
+}
+
+void lease_reader_told(struct leases *leases, uint64_t ino, const struct lease_holder *reader)
+{
+    struct lease *lease = find(leases, ino, reader->session);
+    if (lease && lease->reads_ns == reader->until_ns)
+        lease->reads_ns = 0;
 }
 
 void lease_rest(struct leases *leases, uint64_t ino, uint64_t now_ns)

@@ -26,6 +26,7 @@ struct lease_change {
     /* The change has begun to show, and who was granted something since is told after it. */
     bool shows;
     bool is_alone; /* nobody else can have a lease on any item: none is noted */
+    bool restless; /* its caller keeps new leases out by himself: the inodes do not rest */
     uint32_t count;
     struct lease_item items[LEASE_ITEMS_MAX];
 };
@@ -86,6 +87,14 @@ struct lease_holder {
  * changes. Returns how many, at most room. */
 uint32_t lease_holders(const struct leases *leases, const struct lease_item *item, uint64_t but,
                        uint64_t now_ns, struct lease_holder *holders, uint32_t room);
+/* If the session has the only lease on the inode, it may keep reads to itself while a lease lasts
+ * that is granted now (accessed.c). False: it may not. */
+bool lease_unwatch(struct leases *leases, uint64_t ino, uint64_t session, uint64_t now_ns);
+/* May another session do so? Then *ret_reader says which one, and until when. */
+bool lease_reader(const struct leases *leases, uint64_t ino, uint64_t but, uint64_t now_ns,
+                  struct lease_holder *ret_reader);
+/* That one has told of its reads. It keeps the right only if it has got it again meanwhile. */
+void lease_reader_told(struct leases *leases, uint64_t ino, const struct lease_holder *reader);
 /* No new leases on the inode for a while: it is about to be changed while others look at it. */
 void lease_rest(struct leases *leases, uint64_t ino, uint64_t now_ns);
 bool lease_rests(const struct leases *leases, uint64_t ino, uint64_t now_ns);

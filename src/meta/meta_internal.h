@@ -159,6 +159,8 @@ struct meta_group {
     struct list recalls;          /* of leases, under way (recall.c) */
     struct list rivals;           /* changes that wait for leases (op.c), */
     struct waitq rival_gone;      /* and one has ended */
+    struct list notings;          /* reads that wait for their time of access (accessed.c), */
+    struct waitq noted;           /* and one has it */
     struct htable opens;          /* struct meta_open */
     struct htable writer_recalls; /* struct writer_recall */
     struct htable replays;        /* struct meta_replay */

@@ -10,6 +10,7 @@
 #include "data/cap.h"
 #include "format/xattr_name.h"
 #include "map/site.h"
+#include "meta/accessed.h"
 #include "meta/ancestor.h"
 #include "meta/clone.h"
 #include "meta/feed.h"
@@ -195,7 +196,8 @@ static bool may_lease(const struct meta_op *op, uint64_t ino)
     uint32_t group;
     return (op->req->flags & META_LEASE) && meta_group_of_ino(op->service, place, &group) == 0 &&
            group == op->mg->id && !splitter_gives(op->mg, ino) &&
-           rpc_session_connected(op->request) && stranger_is_known(op->mg, session);
+           !accessed_is_noting(op->mg, ino) && rpc_session_connected(op->request) &&
+           stranger_is_known(op->mg, session);
 }
 
 bool op_may_watch(struct meta_op *op, uint64_t ino)
@@ -298,7 +300,7 @@ static may_yield int read_unwritten(struct meta_op *op, struct rival *rival,
                                     struct disk_inode *ret_row)
 {
     const uint64_t ino = rival->ino;
-    bool as_writer = false;
+    bool as_writer = false, collected = false;
     if (op_may_watch(op, ino))
         (void)op_lease(op, ino);
     for (;;) {
@@ -312,6 +314,11 @@ static may_yield int read_unwritten(struct meta_op *op, struct rival *rival,
             op->leased_count = 0;
         if (result == 0 && !as_writer && lease_to_writer(op, ino, ret_row)) {
             as_writer = true;
+            continue;
+        }
+        if (result == 0 && !collected && accessed_is_untold(op, ino, ret_row)) {
+            accessed_collect(op, ino); /* a read that begins later need not show */
+            collected = true;
             continue;
         }
         if (result < 0 || !writer_is_other(ret_row, op->req->session) || writer_shares(op, ret_row))
@@ -378,6 +385,7 @@ void op_reply_attr(struct meta_op *op, uint64_t ino, const struct disk_inode *ro
     bool moves = row->writer == META_WRITERS; /* those who share it tell the others nothing */
     const bool may_be_closed =                /* E10 of lease.c */
         S_ISDIR(row->mode) && row->uid != op->cred.uid && map_rights_renumber(&op->rights);
+    moves = moves || (op->locks && accessed_is_untold(op, ino, row));
     if (!moves && (op->locks && !may_be_closed ? op_lease(op, ino) : has_lease(op, ino)))
         op->rep.attr.flags |= ATTR_LEASED;
     if (row->writer == META_WRITERS)

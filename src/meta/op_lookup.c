@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <sys/stat.h>
 
+#include "meta/accessed.h"
 #include "meta/clone.h"
 #include "meta/shard.h"
 
@@ -135,7 +136,7 @@ may_yield int op_readlink(struct meta_op *op)
         return result;
     if (!S_ISLNK(row.mode))
         return -EINVAL;
-    meta_attr(op, op->req->ino, &row, &op->rep.attr);
-    op->rep.attr_valid = 1;
+    op_reply_attr(op, op->req->ino, &row);
+    accessed_grant(op, &row);
     return op_reply_inline(op, op->req->ino, &row);
 }

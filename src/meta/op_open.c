@@ -4,6 +4,7 @@
 #include "base/plant.h"
 #include "data/cap.h"
 #include "map/rights.h"
+#include "meta/accessed.h"
 #include "meta/clone.h"
 #include "meta/op.h"
 #include "meta/open.h"
@@ -267,50 +268,8 @@ may_yield int op_open(struct meta_op *op)
     }
     op_reply_attr(op, ino, &row);
     op_reply_open(op, &row, open_id);
+    accessed_grant(op, &row);
     return 0;
-}
-
-/* Others do not hear of it: no lease is recalled, and the change number stays. Who has attributes
- * sees the new time when its lease ends. */
-static void set_atime(struct meta_txn *txn, struct txn_inode *inode, struct file_time atime)
-{
-    struct meta_key key;
-    inode->row.atime = atime;
-    key_of_ino(&key, inode->group, META_TABLE_INODE, inode->ino);
-    txn_put(txn, key_slice(&key), slice_of(&inode->row, sizeof inode->row));
-}
-
-/* A time that somebody has set stands against reads that came before. */
-static may_yield int note_read(struct meta_op *op, const struct wire_release *read)
-{
-    struct meta_txn txn;
-    struct txn_inode *inode;
-    struct wire_attr attr;
-    struct file_time atime = {MIN(read->atime.ns, op->now.ns)};
-    txn_begin(&txn, op->mg, 0, op->deadline_ns);
-    txn.sender = &op->sender;
-    txn.rights = &op->rights;
-    int result = txn_shard(&txn, read->ino, 0, &inode);
-    if (result == 0) {
-        meta_attr(op, read->ino, &inode->row, &attr);
-        const bool counts = inode_is_split(&inode->row) || /* only the client knows all times */
-                            wire_read_counts(&attr, atime);
-        if (op_check_fixed(&inode->row, 0) == 0 && read->change >= inode->row.atime_set &&
-            atime.ns > attr.atime.ns && counts) {
-            set_atime(&txn, inode, atime);
-            result = txn_commit(&txn);
-        }
-    }
-    txn_end(&txn);
-    return result;
-}
-
-/* May the group take changes that nobody needs? */
-static may_yield bool takes_reads(const struct meta_op *op)
-{
-    struct group *group;
-    return store_reserve(group_store(op->mg->group), 0, false) == 0 && !op->mg->dead &&
-           group_find_serving(op->service->host, MAP_GROUP_META, op->mg->id, 0, true, &group) == 0;
 }
 
 static struct wire_release release_at(const struct meta_op *op, uint32_t index)
@@ -322,11 +281,16 @@ static struct wire_release release_at(const struct meta_op *op, uint32_t index)
 
 may_yield int op_release(struct meta_op *op)
 {
-    uint32_t count = op->value.bytes / (uint32_t)sizeof(struct wire_release), group;
+    uint32_t count = op->value.bytes / (uint32_t)sizeof(struct wire_release);
     if (op->req->flags & META_LEAVES)
         return stranger_leaves(op->mg, op->req->session);
     if (count == 0 || op->value.bytes % sizeof(struct wire_release) != 0)
         return -ERR_CORRUPT_WIRE;
+    if (op->req->flags & META_ACCESSES) {
+        const struct wire_release read = release_at(op, 0);
+        return count == 1 && read.ino == op->req->ino ? accessed_note_now(op, &read)
+                                                      : -ERR_CORRUPT_WIRE;
+    }
     for (uint32_t i = 0; i < count; i++) {
         struct wire_release row = release_at(op, i);
         if (row.open_id)
@@ -334,10 +298,8 @@ may_yield int op_release(struct meta_op *op)
     }
     for (uint32_t i = 0; i < count; i++) {
         struct wire_release row = release_at(op, i);
-        if (row.open_id == 0 && !op->rights.read_only &&
-            meta_group_of_ino(op->service, row.ino, &group) == 0 && group == op->mg->id &&
-            takes_reads(op))
-            (void)note_read(op, &row); /* after a failure, the time stays as it is */
+        if (row.open_id == 0)
+            accessed_note_late(op, &row);
     }
     return 0;
 }

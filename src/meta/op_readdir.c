@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "base/plant.h"
 #include "format/wire_names.h"
+#include "meta/accessed.h"
 #include "meta/ancestor.h"
 #include "meta/clone.h"
 #include "meta/past.h"
@@ -38,6 +39,7 @@ bool op_attr_at_hand(struct meta_op *op, uint64_t ino, struct wire_attr *ret_att
         group_get(op->mg->group, key_slice(&key), &row, sizeof row, &op->seen_seq) != sizeof row ||
         writer_is_other(&row, op->req->session) || op_is_delegated(op, ino, &row) ||
         ends != op->mg->delegations.ends || row.writer == META_WRITERS || row.nlink == 0 ||
+        accessed_is_untold(op, ino, &row) ||
         !map_rights_see(&op->rights, map_client_view(op->service->map), row.volume) ||
         !ancestors_are_open(op, ino, &row))
         return false;
@@ -187,6 +189,7 @@ may_yield int op_readdir(struct meta_op *op)
     if (result < 0)
         return result;
     op_reply_attr(op, op->req->ino, &dir); /* its lease is that of the names, too */
+    accessed_grant(op, &dir);
     uint64_t bytes = MAX(op->req->size, (uint64_t)READDIR_BYTES_MIN);
     struct listing listing = {
         .op = op,

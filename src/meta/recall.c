@@ -215,7 +215,7 @@ static may_yield void recall_all(struct meta_group *mg, const struct lease_chang
 {
     struct leases *leases = &mg->service->leases;
     uint64_t began_ns = env_now_ns();
-    for (uint32_t i = 0; i < change->count; i++)
+    for (uint32_t i = 0; i < change->count && !change->restless; i++)
         lease_rest(leases, change->items[i].ino, began_ns);
     for (uint32_t i = 0; i < change->count; i++)
         recall_item(mg, &change->items[i], change->session);
@@ -223,6 +223,15 @@ static may_yield void recall_all(struct meta_group *mg, const struct lease_chang
         fiber_sleep_until(mg->strangers_ns);
     for (uint32_t i = 0; i < change->count; i++)
         lease_told(leases, &change->items[i], change->session, began_ns);
+}
+
+void recall_reads(struct meta_group *mg, uint64_t ino, const struct lease_holder *reader)
+{
+    const struct wire_recall_req what = {.ino = ino, .flags = RECALL_READS};
+    struct recall recall = {.session = reader->session, .until_ns = reader->until_ns};
+    tell_all(mg, &(struct recalls){&recall, 1, 1}, &what, (struct slice){0});
+    if (env_now_ns() < recall.until_ns)
+        fiber_sleep_until(recall.until_ns);
 }
 
 /* ---- recalls of leases, and who waits for them ------------------------------------------- */

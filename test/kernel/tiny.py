@@ -36,7 +36,7 @@ class Tiny:
         self.content, self.owner, self.changes = bytearray(content), 0, 1
         self.open_flags = KEEP_CACHE
         self.init_flags = 0  # further ones
-        self.name_s = 0  # for how long names are valid
+        self.name_s = self.attr_s = 0  # for how long names and attributes are valid
         self.directories = {}  # name: node, in every directory; all other names lead to the file
         self.seen = []  # all requests
         self.holds = lambda request: False  # such a request stays without an answer
@@ -66,9 +66,9 @@ class Tiny:
             return struct.pack("4I2H2I", 7, 34, 0, flags, 16, 12, 1 << 16, 1).ljust(64, b"\0")  # no reading ahead
         if request.name == "LOOKUP":
             node = self.directories.get(request.body.rstrip(b"\0").decode(), FILE)
-            return struct.pack("4Q2I", node, 0, self.name_s, 0, 0, 0) + self.attributes(node)
+            return struct.pack("4Q2I", node, 0, self.name_s, self.attr_s, 0, 0) + self.attributes(node)
         if request.name in ("GETATTR", "SETATTR"):
-            return bytes(16) + self.attributes(request.node)
+            return struct.pack("2Q", self.attr_s, 0) + self.attributes(request.node)
         if request.name == "OPEN":
             return struct.pack("Q2I", 1, self.open_flags, 0)
         if request.name == "READ":

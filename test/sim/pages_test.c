@@ -313,6 +313,7 @@ static void late_reader(struct run *run)
     writer->flags = O_WRONLY;
     writer->maps = false;
     perform(stopped, turn_fiber);
+    sim_run_for(run->cluster.sim, MOMENT_NS); /* it tells of its read */
     sim_pause(run->daemons[stopped->mount], true);
     writer->stamp = 1;
     begin(writer, turn_fiber);

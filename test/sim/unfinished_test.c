@@ -157,7 +157,8 @@ static void read_fiber(void *arg)
         const int near = get(run->reader.file, 0, PIECE), far = get(run->reader.file, FAR, PIECE);
         CHECK(near);
         CHECK(far);
-        EXPECT(far == 0 || near == PIECE);
+        /* A loss of power between the two may undo a size that was not on media yet. */
+        EXPECT(far == 0 || near == PIECE || run->fault == POWER_GOES);
         fiber_sleep(5 * NS_PER_MS);
     }
     run->has_read = true;

@@ -68,7 +68,7 @@ def accesses(one, two):
         check(not was_read(here), f"{size} bytes: O_NOATIME")
         get(here)
         check(was_read(here), f"{size} bytes: the mount that has read them knows it")
-        wait_for(lambda there=there: was_read(there), 5, "the other mount to see a read")
+        check(was_read(there), f"{size} bytes: so does the other one")
         seen = os.stat(here).st_atime_ns
         get(there)
         get(here)
@@ -82,7 +82,7 @@ def accesses(one, two):
         check(os.stat(here).st_atime_ns == old, "a read before that does not count")
         get(there)
         check(was_read(there), "a read after that does")
-        wait_for(lambda here=here: was_read(here), 5, "the mount that set the time to see the read")
+        check(was_read(here), "the mount that has set the time sees that read")
 
 
 def listings(one, two):
@@ -93,7 +93,7 @@ def listings(one, two):
     check(not was_read(here) and not was_read(f"{here}/link"), "nobody has read them")
     check(os.listdir(here) == ["link"] and os.readlink(f"{here}/link") == "target", "they are there")
     check(was_read(here) and was_read(f"{here}/link"), "the mount that has read them knows it")
-    wait_for(lambda: was_read(there) and was_read(f"{there}/link"), 5, "the other mount to see that")
+    check(was_read(there) and was_read(f"{there}/link"), "so does the other one")
 
 
 def quiet(demo, one):

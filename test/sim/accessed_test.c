@@ -1,0 +1,268 @@
+/* SPDX-License-Identifier: MIT */
+/* Goal: when a read has ended, all clients see its time of access. A reader whom nobody watches
+ * sends no request for that (meta/accessed.c).
+ * Method: one client reads a file, a directory or a link, in each state of its leases. Another one
+ * looks right afterwards, in each way. It has looked before, too, or has not. Then both read at
+ * once, and then one of them dies. Virtual time; arguments: seeds. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+
+#include "client/client_dir.h"
+#include "cluster.h"
+#include "env/gather.h"
+
+enum kind { SMALL, LARGE, OPEN_LONG, WRITTEN, WRITTEN_CLOSED, DELEGATED, DIRECTORY, LINK, KINDS };
+enum look { GETATTR, LOOKUP, LISTING, CHMOD, LOOKS };
+enum { LARGE_BYTES = 3 * META_INLINE_MAX, STEPS = 20 };
+#define IDLE_NS (4 * NS_PER_S) /* then nobody has a lease or a delegation, and nothing rests */
+
+struct run {
+    struct cluster cluster;
+    struct client *reader;
+    struct client *other;
+    struct client_place place;
+    uint64_t ino;
+    struct client_file *files[2]; /* of the reader and the other one, or NULL */
+    uint32_t count;
+    char name[16];
+    bool done;
+    const char *failed;
+    int error;
+};
+
+static const struct client_cred root = {.checked = true};
+static const struct client_cred reads = {.checked = true, .access = META_READS};
+static const struct client_cred holds = {.checked = true, .access = META_STAYS};
+
+static may_yield int write_bytes(struct client_file *file, uint32_t bytes)
+{
+    struct buf *buf = buf_new(bytes);
+    memset(buf->data, 'x', bytes);
+    const int result = client_write(file, 0, (struct buf_slice){buf, 0, bytes});
+    buf_put(buf);
+    return result;
+}
+
+static may_yield int read_byte(struct client_file *file)
+{
+    struct client_data data = {0};
+    const int result = client_read(file, 0, 1, &data);
+    client_data_fini(&data);
+    return result;
+}
+
+static may_yield void close_file(struct run *run, uint32_t index)
+{
+    if (run->files[index])
+        CHECK(client_release(run->files[index]));
+    run->files[index] = NULL;
+}
+
+static void next_name(struct run *run)
+{
+    run->place.name =
+        slice_of(run->name, snprintf(run->name, sizeof run->name, "%u", ++run->count));
+}
+
+/* In a directory of its own. Files that are WRITTEN or DELEGATED stay open. */
+static may_yield void make(struct run *run, enum kind kind)
+{
+    struct wire_attr attr = {0};
+    run->place.dir = CFS_ROOT_INO;
+    next_name(run);
+    CHECK(client_mknod(run->reader, &root, &run->place, S_IFDIR | 0755, 0, &attr));
+    run->place.dir = attr.ino;
+    if (kind != DELEGATED)
+        fiber_sleep(IDLE_NS);
+    for (uint32_t i = 0; i < STEPS && kind == DELEGATED; i++) {
+        CHECK(client_mknod(run->reader, &root, &run->place, S_IFIFO | 0644, 0, &attr));
+        next_name(run);
+    }
+    if (kind == DIRECTORY)
+        CHECK(client_mknod(run->reader, &root, &run->place, S_IFDIR | 0755, 0, &attr));
+    else if (kind == LINK)
+        CHECK(client_symlink(run->reader, &root, &run->place, slice_of("t", 1), &attr));
+    else
+        CHECK(client_create(run->reader, &root, &run->place, 0644, true, &run->files[0]));
+    run->ino = run->files[0] ? client_file_ino(run->files[0]) : attr.ino;
+    if (run->files[0])
+        CHECK(write_bytes(run->files[0], kind == SMALL ? 1 : LARGE_BYTES));
+    if (kind == WRITTEN || kind == WRITTEN_CLOSED || kind == DELEGATED)
+        return;
+    close_file(run, 0);
+    fiber_sleep(IDLE_NS);
+}
+
+/* Returns the attributes of the run's inode, if the page has them. */
+static may_yield struct wire_attr list(struct run *run, struct client *client, uint64_t dir)
+{
+    const struct client_readdir what = {dir, 0, CLIENT_DIR_PAGE_BYTES, true};
+    struct client_dir_page page = {0};
+    struct client_dirent entry;
+    struct wire_attr attr = {0};
+    CHECK(client_readdir(client, &root, &what, &page));
+    while (!run->failed && client_dir_next(&page, &entry) > 0)
+        attr = entry.ino == run->ino && entry.attr_valid ? entry.attr : attr;
+    client_dir_page_fini(&page);
+    return attr;
+}
+
+static may_yield void read_it(struct run *run, enum kind kind)
+{
+    char target[META_SYMLINK_MAX + 1];
+    uint32_t bytes;
+    if (kind == DIRECTORY)
+        (void)list(run, run->reader, run->ino);
+    if (kind == LINK)
+        CHECK(client_readlink(run->reader, &root, run->ino, target, &bytes));
+    if (kind == DIRECTORY || kind == LINK)
+        return;
+    if (!run->files[0])
+        CHECK(client_open(run->reader, &reads, run->ino, &run->files[0]));
+    if (!run->failed)
+        CHECK(read_byte(run->files[0]));
+    if (kind != WRITTEN)
+        close_file(run, 0);
+}
+
+static may_yield struct wire_attr look_at(struct run *run, enum look look)
+{
+    const struct client_setattr set = {.valid = META_SET_MODE, .mode = 0700};
+    struct wire_attr attr = {0};
+    if (look == LISTING)
+        attr = list(run, run->other, run->place.dir);
+    if (look == GETATTR)
+        CHECK(client_getattr(run->other, &root, run->ino, &attr));
+    else if (look == CHMOD)
+        CHECK(client_setattr(run->other, &root, run->ino, &set, &attr));
+    else if (attr.ino == 0)
+        CHECK(client_lookup(run->other, &root, run->place.dir, run->place.name, &attr));
+    return attr;
+}
+
+static uint64_t calls_of(const struct client *client)
+{
+    struct client_stats stats;
+    client_stats(client, &stats);
+    return stats.calls;
+}
+
+/* A client keeps the attributes of its open files. */
+static may_yield void scene(struct run *run, enum kind kind, enum look look, bool watched)
+{
+    struct wire_attr own = {0};
+    make(run, kind);
+    if (kind == OPEN_LONG) {
+        CHECK(client_open(run->reader, &reads, run->ino, &run->files[0]));
+        fiber_sleep(IDLE_NS);
+    }
+    if (watched)
+        (void)look_at(run, LISTING);
+    if (watched && kind < DIRECTORY)
+        CHECK(client_open(run->other, &holds, run->ino, &run->files[1]));
+    const uint64_t before = calls_of(run->reader);
+    read_it(run, kind);
+    if (!watched && (kind == SMALL || kind >= DIRECTORY))
+        EXPECT(calls_of(run->reader) == before + 1);
+    const struct wire_attr seen = look_at(run, look);
+    CHECK(client_getattr(run->reader, &root, run->ino, &own));
+    EXPECT(own.atime.ns > own.btime.ns && seen.atime.ns == own.atime.ns);
+    close_file(run, 0);
+    close_file(run, 1);
+    if (run->failed)
+        printf("kind %d, look %d, %s\n", kind, look, watched ? "watched" : "alone");
+}
+
+static may_yield int read_file(void *context, uint32_t index)
+{
+    return read_byte(((struct run *)context)->files[index]);
+}
+
+/* Each has to answer a recall while its own read waits. One time stands. */
+static may_yield void together(struct run *run)
+{
+    struct wire_attr own = {0};
+    make(run, SMALL);
+    CHECK(client_open(run->reader, &reads, run->ino, &run->files[0]));
+    CHECK(client_open(run->other, &reads, run->ino, &run->files[1]));
+    if (run->failed)
+        return;
+    const uint64_t began_ns = env_now_ns();
+    CHECK(gather_each(2, (struct gather_width){"reader", 2}, read_file, run));
+    EXPECT(env_now_ns() < began_ns + 50 * NS_PER_MS);
+    CHECK(client_getattr(run->reader, &root, run->ino, &own));
+    const struct wire_attr seen = look_at(run, GETATTR);
+    EXPECT(own.atime.ns > own.mtime.ns && seen.atime.ns == own.atime.ns);
+    EXPECT(seen.flags & ATTR_LEASED); /* it does not rest */
+    close_file(run, 0);
+    close_file(run, 1);
+}
+
+static void scenes_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct map_client *map;
+    run->reader =
+        cluster_client_as(&run->cluster, &(struct client_options){.delegates = true}, &map);
+    run->other = cluster_client(&run->cluster, &map);
+    for (uint32_t i = 0; i < 2 * KINDS * LOOKS && !run->failed; i++) {
+        const enum kind kind = i / 2 % KINDS;
+        const enum look look = i / 2 / KINDS;
+        if (kind != LINK || look != CHMOD)
+            scene(run, kind, look, i % 2);
+    }
+    together(run);
+    run->done = true;
+}
+
+static void make_fiber(void *arg)
+{
+    struct run *run = arg;
+    make(run, SMALL);
+    run->done = true;
+}
+
+static void dying_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct map_client *map;
+    struct client *client = cluster_client(&run->cluster, &map);
+    struct client_file *file;
+    struct wire_attr attr;
+    CHECK(client_getattr(client, &root, run->ino, &attr));
+    fiber_sleep(100 * NS_PER_MS); /* the group's rows name it */
+    CHECK(client_open(client, &reads, run->ino, &file));
+    run->done = true;
+}
+
+/* The dead client may have read. It is waited for once. */
+static void survivor_fiber(void *arg)
+{
+    struct run *run = arg;
+    const uint64_t began_ns = env_now_ns();
+    read_it(run, SMALL);
+    const struct wire_attr seen = look_at(run, GETATTR);
+    EXPECT(seen.atime.ns > seen.mtime.ns && env_now_ns() < began_ns + 3 * META_LEASE_NS / 2);
+    run->done = true;
+}
+
+static bool run_seed(uint64_t seed, bool asked)
+{
+    struct run *run = calloc(1, sizeof *run);
+    cluster_start(&run->cluster, seed, 3, 2);
+    struct sim_node *host = cluster_host(&run->cluster, 1), *dying = cluster_host(&run->cluster, 2);
+    RUN_ON(host, scenes_fiber);
+    RUN_ON(host, make_fiber);
+    RUN_ON(dying, dying_fiber);
+    sim_node_crash(dying);
+    RUN_ON(host, survivor_fiber);
+    const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
+    free(run);
+    return passed;
+}
+
+int main(int argc, char **argv)
+{
+    return cluster_test_main(argc, argv, 2, run_seed);
+}
