@@ -65,6 +65,7 @@ struct client {
     struct list files;     /* all struct client_file */
     struct list droppable; /* struct client_change */
     struct waitq dropped_ended;
+    uint64_t denied_ns[CLIENT_RECALLS]; /* when client_is_in_use has last said no, by inode */
     struct client_closed closed;
     struct client_accesses accesses;
     struct client_pasts pasts;
@@ -160,7 +161,7 @@ struct client_inode {
     uint32_t no_times_files; /* of those for writing: client_file_no_times */
     uint32_t viewing_files;  /* that programs can map, and cannot store into; also for direct I/O */
     uint32_t running_files;  /* open with META_EXECS */
-    uint32_t opens_to_write, opens_to_run, opens_denied; /* under way; client_is_in_use */
+    uint32_t opens_to_write, opens_to_run; /* under way */
     struct client_held held;
     struct client_behind behind;
     uint32_t small_writes;         /* since it was opened */
@@ -273,6 +274,10 @@ struct client_file {
 };
 /* answer: of the request that opened it. */
 struct client_file *client_file_new(struct client_inode *inode, const struct meta_call *answer);
+/* The same answer, of a CREATE. -ETXTBSY: another client has been let to run the file meanwhile. */
+may_yield must_check int client_file_confirm(struct client_file *file,
+                                             const struct client_cred *cred,
+                                             const struct meta_call *answer);
 /* With runs: does a program of this client run the file? Else: has one opened it for writing?
  * It waits for opens that are under way, and 0.2 s for a close before it returns true. */
 may_yield bool client_is_in_use(struct client *client, uint64_t ino, bool runs);

@@ -61,7 +61,10 @@ static may_yield int make_file(struct client *client, const struct client_cred *
         client_file_inherit(*ret_file);
         waitq_wake_all(&client->lost_wait);
     }
-    return 0;
+    result = client_file_confirm(*ret_file, cred, meta);
+    if (result < 0)
+        (void)client_release(*ret_file); /* nothing was written */
+    return result;
 }
 
 int client_tmpfile(struct client *client, const struct client_cred *cred, uint64_t dir,

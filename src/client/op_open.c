@@ -15,6 +15,7 @@
 #include "client/client_internal.h"
 
 #include "base/assert.h"
+#include "base/hash.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/plant.h"
@@ -173,18 +174,36 @@ void client_file_attr(const struct client_file *file, struct wire_attr *ret_attr
 
 /* A server may have heard meanwhile that this open does not count (client_is_in_use). Then another
  * client may have got one that excludes it, so the server judges it again. */
-static may_yield int call_open(const struct client_inode *inode, const struct client_cred *cred,
+static bool was_denied(const struct client *client, const struct meta_call *meta)
+{
+    return (meta->req.flags & META_BY_PROGRAM) && !PLANT(CLIENT_DENIED_OPEN_STANDS) &&
+           client->denied_ns[hash_u64(meta->rep.attr.ino) % CLIENT_RECALLS] >= meta->asked_ns;
+}
+
+static may_yield int call_open(struct client *client, const struct client_cred *cred,
                                struct meta_call *meta)
 {
     for (;;) {
-        const uint32_t denied = inode->opens_denied;
-        const int result = meta_call(inode->client, cred, meta);
-        if (result < 0 || !(meta->req.flags & META_BY_PROGRAM) || inode->opens_denied == denied ||
-            PLANT(CLIENT_DENIED_OPEN_STANDS))
+        const int result = meta_call(client, cred, meta);
+        if (result < 0 || !was_denied(client, meta))
             return result;
         meta_call_fini(meta);
         meta->req.flags |= META_RETRY;
     }
+}
+
+/* The file counts as open meanwhile. Who has made it opens it whatever its mode. */
+int client_file_confirm(struct client_file *file, const struct client_cred *cred,
+                        const struct meta_call *answer)
+{
+    if (answer->is_local || answer->asked_ns == 0 || !was_denied(file->client, answer) ||
+        PLANT(CLIENT_DENIED_CREATE_STANDS))
+        return 0;
+    struct meta_call meta = {
+        .type = RPC_OPEN,
+        .req = {.ino = file->inode->ino, .flags = file->access | META_BY_OWNER},
+    };
+    return meta_call_plain(file->client, cred, &meta) == -ETXTBSY ? -ETXTBSY : 0;
 }
 
 static may_yield int open_file(struct client *client, const struct client_cred *cred, uint64_t ino,
@@ -208,9 +227,7 @@ static may_yield int open_file(struct client *client, const struct client_cred *
     uint64_t asked_ns = env_now_ns();
     meta.req.open_id = kept_open_id(client);
     kept_note_open(ino, meta.req.open_id); /* P8 in kept.c */
-    result = PLANT(CLIENT_OPEN_OVERTAKEN)
-                 ? meta_call(client, cred, &meta)
-                 : call_open(client_inode_find(client, ino), cred, &meta); /* the caller holds it */
+    result = call_open(client, cred, &meta);
     const struct wire_attr *attr = &meta.rep.attr;
     if (result == 0 &&
         (!meta.rep.attr_valid || attr->ino != ino || meta.tail.bytes > META_INLINE_MAX))
@@ -258,20 +275,21 @@ int client_open(struct client *client, const struct client_cred *cred, uint64_t 
  *
  * It also waits for an open that is under way, which may be granted or refused. That open may
  * itself wait for the answer of the one who asks. Then the shorter wait ends first, and the file
- * runs. */
+ * runs. Nobody knows the inode of a CREATE that is under way, so that is not waited for. */
 bool client_is_in_use(struct client *client, uint64_t ino, bool runs)
 {
     uint32_t close_turns = CLOSE_TURNS, open_turns = runs ? 2 * CLOSE_TURNS : CLOSE_TURNS;
-    struct client_inode *inode;
+    const struct client_inode *inode;
     while ((inode = client_inode_find(client, ino)) != NULL) {
         const bool is_open = runs ? inode->running_files : inode->writing_files;
         const bool opens = runs ? inode->opens_to_run : inode->opens_to_write;
-        if (is_open ? close_turns-- == 0 : !opens || open_turns-- == 0) {
-            inode->opens_denied += !is_open && opens;
-            return is_open;
-        }
+        if (is_open && close_turns-- == 0)
+            return true;
+        if (!is_open && (!opens || open_turns-- == 0))
+            break;
         fiber_sleep(CLOSE_TURN_NS);
     }
+    client->denied_ns[hash_u64(ino) % CLIENT_RECALLS] = env_now_ns();
     return false;
 }
 

@@ -308,5 +308,6 @@ void client_read_elsewhere(struct client_file *file)
 {
     struct wire_attr attr;
     client_file_attr(file, &attr);
-    client_accessed(file->client, &attr, file->inode->unwatched_ns);
+    if (!file->quiet)
+        client_accessed(file->client, &attr, file->inode->unwatched_ns);
 }

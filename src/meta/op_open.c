@@ -195,7 +195,7 @@ static uint32_t rival_access(const struct meta_op *op)
     return flags & META_WRITES ? META_EXECS : META_WRITES;
 }
 
-bool op_may_be_busy(const struct meta_op *op, uint64_t ino)
+static bool has_rival(const struct meta_op *op, uint64_t ino)
 {
     const uint32_t rival = rival_access(op);
     uint64_t session;
@@ -204,15 +204,25 @@ bool op_may_be_busy(const struct meta_op *op, uint64_t ino)
 }
 
 /* A new primary first gives the others time to register their files again. */
+static bool comes_early(const struct meta_op *op)
+{
+    return rival_access(op) && strangers_left(op->mg, op->req->session) &&
+           !PLANT(META_BUSY_UNAWAITED);
+}
+
+bool op_may_be_busy(const struct meta_op *op, uint64_t ino)
+{
+    return comes_early(op) || has_rival(op, ino);
+}
+
 int op_check_busy(struct meta_op *op)
 {
-    const bool is_early =
-        rival_access(op) && strangers_left(op->mg, op->req->session) && !PLANT(META_BUSY_UNAWAITED);
+    const bool is_early = comes_early(op);
     if (is_early)
         fiber_sleep_until(op->mg->strangers_ns);
     if (op->mg->dead)
         return -ERR_NOT_PRIMARY;
-    if (!op_may_be_busy(op, op->req->ino))
+    if (!has_rival(op, op->req->ino))
         return is_early;
     const bool used = recall_is_in_use(op->mg, op->req->ino, op->req->session, rival_access(op));
     return op->mg->dead ? -ERR_NOT_PRIMARY : used ? -ETXTBSY : 1;

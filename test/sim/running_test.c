@@ -70,6 +70,7 @@ struct opener {
     uint64_t after_ns;
     struct client_file *file;
     int result;
+    const struct client_place *creates; /* NULL: it opens ino */
 };
 
 static may_yield int open_later(void *context, uint32_t index)
@@ -77,7 +78,10 @@ static may_yield int open_later(void *context, uint32_t index)
     struct opener *opener = (struct opener *)context + index;
     const struct client_cred cred = {.access = opener->access};
     fiber_sleep(opener->after_ns);
-    opener->result = client_open(opener->client, &cred, opener->ino, &opener->file);
+    opener->result = opener->creates
+                         ? client_create(opener->client, &cred, opener->creates, S_IFREG | 0755,
+                                         false, &opener->file)
+                         : client_open(opener->client, &cred, opener->ino, &opener->file);
     return 0;
 }
 
@@ -96,18 +100,42 @@ static may_yield uint32_t race(struct run *run, struct opener *openers, uint32_t
 
 static may_yield void races(struct run *run)
 {
-    const uint64_t span_ns = 200 * NS_PER_US;
-    for (uint64_t ns = 0; ns <= 2 * span_ns; ns += 5 * NS_PER_US) {
-        struct opener two[] = {{run->one, run->ino, RUNS, span_ns, NULL, 0},
-                               {run->two, run->ino, WRITES, ns, NULL, 0}};
+    const uint64_t span_ns = 200 * NS_PER_US, step_ns = 5 * NS_PER_US;
+    for (uint64_t step = 0; step <= 4 * span_ns / step_ns; step++) {
+        const uint64_t ns = step / 2 * step_ns;
+        struct opener two[] = {{run->one, run->ino, RUNS, span_ns, NULL, 0, NULL},
+                               {run->two, run->ino, WRITES, ns, NULL, 0, step % 2 ? &place : NULL}};
         const uint32_t winners = race(run, two, ARRAY_COUNT(two));
         CHECK(winners == 1 || winners == 2 ? 0 : -EBADMSG);
     }
     /* A writer who is about to be refused keeps nobody from running the file. */
-    struct opener three[] = {{run->one, run->ino, RUNS, 0, NULL, 0},
-                             {run->two, run->ino, WRITES, NS_PER_S, NULL, 0},
-                             {run->gateway, run->ino, RUNS, NS_PER_S + NS_PER_MS, NULL, 0}};
+    struct opener three[] = {{run->one, run->ino, RUNS, 0, NULL, 0, NULL},
+                             {run->two, run->ino, WRITES, NS_PER_S, NULL, 0, NULL},
+                             {run->gateway, run->ino, RUNS, NS_PER_S + NS_PER_MS, NULL, 0, NULL}};
     CHECK(race(run, three, ARRAY_COUNT(three)) == 5 ? 0 : -EBADMSG);
+}
+
+/* The answer to a CREATE waits for its record, and the question about the new file overtakes it.
+ * The runner guesses the number. A program would need a lost answer, or a second site's flush. */
+static may_yield void races_for_new(struct run *run)
+{
+    uint32_t refused = 0;
+    struct wire_attr last = {.ino = UINT32_MAX};
+    for (uint64_t ns = 0; ns <= 400 * NS_PER_US && !run->failed; ns += 10 * NS_PER_US) {
+        char name[24];
+        const struct client_place new = {
+            CFS_ROOT_INO,
+            slice_of(name, snprintf(name, sizeof name, "%llu", (unsigned long long)ns))};
+        struct opener two[] = {{run->one, last.ino + 1, RUNS, ns, NULL, 0, NULL},
+                               {run->two, 0, WRITES, 0, NULL, 0, &new}};
+        CHECK(gather_each(2, (struct gather_width){"opener", 2}, open_later, two));
+        EXPECT(two[0].result < 0 || two[1].result == -ETXTBSY);
+        refused += two[1].result == -ETXTBSY;
+        for (uint32_t i = 0; i < 2; i++)
+            CHECK(two[i].result == 0 ? client_release(two[i].file) : 0);
+        CHECK(client_lookup(run->one, &(struct client_cred){0}, new.dir, new.name, &last));
+    }
+    EXPECT(refused > 0);
 }
 
 static void workload(void *arg)
@@ -131,6 +159,7 @@ static void workload(void *arg)
     meet(run, RUNS, OPEN, RUNS, 0);
     meet(run, RUNS, OPEN, META_READS, 0);
     races(run);
+    races_for_new(run);
     run->done = true;
 }
 
@@ -153,8 +182,8 @@ static void start_fiber(void *arg)
 static void slow_fiber(void *arg)
 {
     struct run *run = arg;
-    struct opener two[] = {{run->two, run->ino, WRITES, 10 * NS_PER_MS, NULL, 0},
-                           {run->one, run->ino, RUNS, 50 * NS_PER_MS, NULL, 0}};
+    struct opener two[] = {{run->two, run->ino, WRITES, 10 * NS_PER_MS, NULL, 0, NULL},
+                           {run->one, run->ino, RUNS, 50 * NS_PER_MS, NULL, 0, NULL}};
     const uint32_t winners = race(run, two, ARRAY_COUNT(two));
     EXPECT(winners == 1 || winners == 2);
     run->done = true;

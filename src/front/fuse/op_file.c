@@ -63,20 +63,18 @@ static may_yield int reply_empty(struct fuse_request *request, int result)
 /* We do not hear of it if a program reads pages that the kernel has. If that would change the time
  * of access, the kernel drops those of a small file: one request brings them back. The open of a
  * large one counts as a read. */
-static bool read_again(struct client_file *file, uint32_t mode)
+static bool reads_again(const struct fuse_request *request, const struct client_file *file)
 {
     struct wire_attr attr;
-    if (mode != O_RDONLY || !client_read_counts(file))
-        return false;
     client_file_attr(file, &attr);
-    if (attr.size > FUSE_IO_MAX)
-        client_read_elsewhere(file);
-    return attr.size > 0 && attr.size <= FUSE_IO_MAX;
+    return client_read_counts(file) &&
+           (attr.size <= FUSE_IO_MAX || request->head.opcode != FUSE_OPEN);
 }
 
-static void open_encode(struct fuse_front *front, struct client_file *file, uint32_t flags,
-                        struct fuse_open_out *ret_open)
+static void open_encode(const struct fuse_request *request, struct client_file *file,
+                        uint32_t flags, struct fuse_open_out *ret_open)
 {
+    struct fuse_front *front = request->front;
     const bool parallel = fuse_features_use(&front->features, FUSE_FEATURE_PARALLEL_WRITES);
     *ret_open = (struct fuse_open_out){
         .fh = fuse_handle_add(&front->handles, file),
@@ -109,7 +107,7 @@ static void open_encode(struct fuse_front *front, struct client_file *file, uint
     fuse_acl_watch(front, client_file_ino(file));
     if (flags & O_NOATIME)
         client_file_quiet(file);
-    if (client_pages_same(file) && !read_again(file, mode))
+    if (client_pages_same(file) && (mode != O_RDONLY || !reads_again(request, file)))
         ret_open->open_flags |= FOPEN_KEEP_CACHE;
     struct fuse_handle *row = fuse_handle_row(&front->handles, ret_open->fh);
     row->direct = ret_open->open_flags & FOPEN_DIRECT_IO;
@@ -210,10 +208,12 @@ int fuse_op_open(struct fuse_request *request)
     fuse_note_open(request->front, file, told);
     if (!told)
         fuse_forget_attr(request, attr.ino);
-    open_encode(request->front, file, in.flags, &out);
+    open_encode(request, file, in.flags, &out);
     fuse_keep_file(request, &out);
     if ((in.flags & O_ACCMODE) == O_RDWR)
         fuse_latch_await(request); /* Z2 in latch.c */
+    if ((in.flags & O_ACCMODE) == O_RDONLY && (out.open_flags & FOPEN_KEEP_CACHE))
+        client_read_elsewhere(file);
     result = fuse_reply(request, &out, sizeof out);
     return result < 0 ? open_undo(request, out.fh, result) : 0;
 }
@@ -242,7 +242,7 @@ static may_yield int reply_created(struct fuse_request *request, const struct fu
     fuse_note_size(request->front, &attr);
     fuse_note_open(request->front, file, true);
     fuse_entry_encode(request, &attr, &out.entry);
-    open_encode(request->front, file, in->flags, &out.open);
+    open_encode(request, file, in->flags, &out.open);
     fuse_keep_file(request, &out.open);
     result = fuse_reply(request, &out, sizeof out);
     return result < 0 ? open_undo(request, out.open.fh, result) : 0;
