@@ -103,8 +103,6 @@ void client_flush_ahead(struct client *client, uint64_t ns);
 bool behind_hides(const struct client_inode *inode, uint64_t offset, uint64_t end);
 /* Make a server's answer about the inode what this client's programs have to see. */
 void behind_show(const struct client_inode *inode, struct wire_attr *attr);
-/* The same for any inode, if it is one that we write to. */
-void client_show(struct client *client, struct wire_attr *attr);
 /* inode->attr has come with the write lease for us alone. grants: as in struct wire_meta_rep. */
 void behind_learn(struct client_inode *inode, uint32_t grants);
 /* Has an earlier process left runs, and lost the lease that it had by this version of the map? */

@@ -250,11 +250,14 @@ static int make(const struct question *q, struct answer *a)
     return 0;
 }
 
-static int remove_name(const struct question *q)
+static int remove_name(const struct question *q, struct answer *a)
 {
     struct fake_name *row = name_find(q->req->ino, q->name);
     if (!row)
         return -ENOENT;
+    a->rep.attr = fake.inodes[row->ino];
+    a->rep.attr.nlink = 0;
+    a->attr = NULL;
     if (q->type == RPC_RMDIR)
         fake.inodes[row->ino].ino = 0;
     row->ino = 0;
@@ -410,7 +413,7 @@ static int on_names(const struct question *q, struct answer *a)
         return 0;
     case RPC_UNLINK:
     case RPC_RMDIR:
-        return remove_name(q);
+        return remove_name(q, a);
     case RPC_RENAME:
         return rename_name(q);
     case RPC_READDIR:

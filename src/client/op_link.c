@@ -1,6 +1,17 @@
 /* SPDX-License-Identifier: MIT */
 #include "client/client_internal.h"
 
+static may_yield int call_to_remove(struct client *client, const struct client_cred *cred,
+                                    struct meta_call *meta)
+{
+    const int result = meta_call_plain(client, cred, meta);
+    if (result == 0 && cred && cred->remains && attr_plausible(&meta->rep.attr)) {
+        *cred->remains = meta->rep.attr;
+        client_show(client, cred->remains);
+    }
+    return result;
+}
+
 /* This call changes link counts and times of inodes, so remembered ones are old. */
 static may_yield int call_and_note(struct client *client, const struct client_cred *cred,
                                    struct meta_call *meta)
@@ -8,7 +19,7 @@ static may_yield int call_and_note(struct client *client, const struct client_cr
     client_closed_send(client, meta->req.ino);
     if (meta->req.ino2)
         client_closed_send(client, meta->req.ino2);
-    int result = meta_call_plain(client, cred, meta);
+    int result = call_to_remove(client, cred, meta);
     known_links_changed(client);
     return result;
 }
@@ -47,7 +58,7 @@ int client_rmdir(struct client *client, const struct client_cred *cred, uint64_t
         return result;
     struct meta_call meta = {
         .type = RPC_RMDIR, .req = {.ino = dir, .change = cred->victim}, .name = name};
-    result = meta_call_plain(client, cred, &meta);
+    result = call_to_remove(client, cred, &meta);
     known_forget_other_dirs(client, dir);
     return result;
 }

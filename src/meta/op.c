@@ -396,6 +396,12 @@ void op_reply_attr(struct meta_op *op, uint64_t ino, const struct disk_inode *ro
     op->rep.grants = S_ISREG(row->mode) ? row->grants : 0;
 }
 
+void op_reply_remains(struct meta_op *op, const struct txn_inode *inode)
+{
+    if (inode->row.nlink == 0 && !inode->shards)
+        meta_attr(op, inode->ino, &inode->row, &op->rep.attr);
+}
+
 int op_admit(const struct meta_op *op)
 {
     /* Such a request must not count as a program's change instead: it would get a mark, and no
@@ -435,9 +441,9 @@ static may_yield int reply_again(struct meta_op *op, const struct disk_request *
 {
     struct disk_inode row;
     uint32_t group;
+    op->rep.attr = done->attr;
     if (!done->attr_valid)
         return 0;
-    op->rep.attr = done->attr;
     op->rep.attr_valid = 1;
     uint64_t ino = done->attr.ino;
     if (meta_group_of_ino(op->service, ino, &group) < 0 || group != op->mg->id)
@@ -480,7 +486,7 @@ static void undo_attempt(struct meta_op *op)
 /* The verb's name is locked, and the answer tells what it means now. */
 static void lease_name(struct meta_op *op, const struct meta_verb *verb)
 {
-    if ((verb->flags & META_VERB_NAME) && op->rep.attr.ino != 0 && op_lease(op, op->req->ino))
+    if ((verb->flags & META_VERB_NAME) && op->rep.attr_valid && op_lease(op, op->req->ino))
         op->rep.attr.flags |= ATTR_NAME_LEASED;
 }
 

@@ -275,6 +275,7 @@ static void apply(struct rename *rename)
     if (!S_ISDIR(rename->target->row.mode))
         rename->target->row.nlink--;
     trash_add(op, rename->txn, rename->target, rename->to);
+    op_reply_remains(op, rename->target);
 }
 
 /* The error tells what a name means, so it is only for one who may search the directories. both:

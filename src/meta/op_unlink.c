@@ -80,6 +80,7 @@ may_yield int op_unlink(struct meta_op *op, struct meta_txn *txn)
     inode->row.nlink--;
     op_touch(op, inode);
     trash_add(op, txn, inode, victim.dentry);
+    op_reply_remains(op, inode);
     return 0;
 }
 
@@ -103,5 +104,6 @@ may_yield int op_rmdir(struct meta_op *op, struct meta_txn *txn)
     txn_dentry_remove(txn, victim.dentry);
     op_touch(op, inode);
     trash_add(op, txn, inode, victim.dentry);
+    op_reply_remains(op, inode);
     return 0;
 }

@@ -127,6 +127,35 @@ def removed(here, there):
         check(os.fstat(pipe.fileno()).st_nlink == 0, "a removed pipe has no links")
 
 
+def removed_here(here, there):
+    """This mount takes the last name. It has not seen the last change, or it has the file open for a while longer."""
+    def replace(path):
+        cluster.put(f"{path}.new", b"")
+        os.rename(f"{path}.new", path)
+
+    def close_later(path):
+        with open(path, "ab", buffering=0) as file:
+            os.unlink(path)
+            file.write(b"4")
+
+    for number, (remove, size) in enumerate(2 * [(os.unlink, 3), (replace, 3), (close_later, 4), (os.rmdir, 4096)]):
+        name, alone = f"last{number}", number >= 4
+        top = here if alone else there
+        for _ in range(8 if alone else 0):  # so the directory is delegated
+            replace(f"{here}/busy")
+        (os.mkdir if remove is os.rmdir else os.mknod)(f"{here}/{name}")
+        held = os.open(f"{here}/{name}", os.O_PATH)
+        if remove is not os.rmdir:
+            cluster.put(f"{top}/{name}", b"123")
+        os.chmod(f"{top}/{name}", 0o705)
+        remove(f"{here}/{name}")
+        ino = os.fstat(held).st_ino
+        wait_for(lambda: outcome(os.listxattr, f"/proc/self/fd/{held}") == "ESTALE" or remove is os.rmdir, 10, "servers to delete it")
+        shown = os.fstat(held)
+        check((shown.st_ino, shown.st_nlink, shown.st_size, shown.st_mode & 0o777) == (ino, 0, size, 0o705), f"after {remove.__name__}: {shown}")
+        os.close(held)
+
+
 def spared(demo, there):
     """A call has found a directory that it is to remove. Another mount moves that away before the request is served."""
     top, held, callers = f"{demo.mnt}/spared", [], []
@@ -249,7 +278,7 @@ def tree(top):
 def test():
     demo = Cluster()
     with demo.second_mount() as other, concurrent.futures.ThreadPoolExecutor(THREADS) as pool:
-        for scene in (moved, moved_back, passed_through, removed):
+        for scene in (moved, moved_back, passed_through, removed, removed_here):
             scene(demo.mnt, other)
         next_daemon(demo, other)
         spared(demo, other)

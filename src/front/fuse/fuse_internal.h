@@ -167,6 +167,7 @@ struct fuse_request {
     struct reader args;         /* what follows the header, */
     struct slice extensions;    /* and what follows that */
     struct client_cred cred;
+    struct wire_attr remains;         /* of what it has removed; or all zeroes */
     uint32_t groups[META_GROUPS_MAX]; /* of cred, if it has any */
     uint64_t begun_ns;
     uint64_t since_ns; /* the same, or when an earlier one began that got no answer */

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-/* The inodes that the kernel has, but for regular files.
+/* The inodes that the kernel has, but for regular files with a name.
  *
  * Problem. A kernel has a directory in one place only. It may fail to follow if another mount has
  * moved the directory (moved.c), so we have to know that place. And programs go on with inodes that
@@ -10,6 +10,9 @@
  * forgotten it. The row has the last attributes, the place of a directory, and the target of a link
  * that was read. A target lies where a directory has its name. If it is longer, it goes on in rows
  * that the kernel does not know, and place.dir is the node of the next one.
+ *
+ * A regular file gets a row only when this mount removes it, or closes it after its removal. The
+ * kernel forgets it at once, unless a program has it by O_PATH. Its bytes are not kept.
  *
  * A *stand-in* is a second node for a directory. The kernel takes it for a new one, and so has
  * nothing to move. Requests about it are served as if they named the directory.
@@ -23,6 +26,8 @@
  * D2. A change of names in a stand-in is told to the kernel like one by another mount (changed.c).
  * D3. A row that is not unsure has the directory in which the kernel has it.
  * D4. A relaxed mount says ESTALE of a removed inode. Its kernel may have come by an old name.
+ * D5. Nobody counts the answers about a regular file. Its row goes with the next FORGET, so it has
+ *     one only if the kernel has the file.
  *
  * Crash. All rows lie in the kept memory, which grows for them (keep.c). An answer that the next
  * daemon repeats may count twice, and the row stays. So do the rows of half a target.
@@ -291,10 +296,15 @@ void fuse_link_note(struct fuse_front *front, const struct wire_attr *attr, stru
 void fuse_inode_told(struct fuse_front *front, uint64_t node, const struct wire_attr *attr,
                      uint64_t lookups)
 {
-    if (S_ISREG(attr->mode))
-        return;
     fuse_rights_note(front, node, attr);
     struct fuse_inode *row = fuse_inode_find(front, node);
+    if (S_ISREG(attr->mode)) {
+        if (row && attr->nlink > 0) /* it is back from the trash */
+            row_free(front, row);
+        else if (row)
+            row->attr = *attr;
+        return;
+    }
     if (!row && lookups > 0 && !S_ISDIR(attr->mode)) /* a directory comes with its place */
         row = row_new(front, node, attr);
     if (!row)
@@ -392,11 +402,47 @@ void fuse_check_snapshots(struct fuse_request *request, const struct client_plac
 
 /* ---- removed inodes -------------------------------------------------------------------------- */
 
+/* D5. The row comes first: the kernel may forget the file while it is asked. */
+static may_yield void keep_file(struct fuse_request *request, const struct wire_attr *attr,
+                                bool is_sure)
+{
+    struct fuse_front *front = request->front;
+    if (client_options_of(front->client)->believe_ns || PLANT(FUSE_REMOVED_FILE_STALE)) /* D4 */
+        return;
+    (void)row_new(front, attr->ino, attr);
+    if ((!is_sure || request->replied) && !fuse_has_inode(request, attr->ino))
+        fuse_inode_forget(front, attr->ino, 0);
+}
+
+void fuse_inode_removed(struct fuse_request *request, const struct client_place *place)
+{
+    const struct wire_attr *attr = &request->remains;
+    struct fuse_inode *row = attr->ino ? fuse_inode_find(request->front, attr->ino) : NULL;
+    if (row)
+        row->attr = *attr;
+    else if (S_ISREG(attr->mode))
+        keep_file(request, attr, fuse_ino_at(request->front, place) == attr->ino);
+}
+
+void fuse_inode_closed(struct fuse_request *request, const struct client_file *file)
+{
+    struct wire_attr attr;
+    client_file_attr(file, &attr);
+    struct fuse_inode *row = fuse_inode_find(request->front, attr.ino);
+    if (row)
+        client_show(request->front->client, &row->attr);
+    else if (attr.nlink == 0 && S_ISREG(attr.mode))
+        keep_file(request, &attr, false);
+}
+
 static struct fuse_inode *removable(const struct fuse_request *request)
 {
     const bool stale = client_options_of(request->front->client)->believe_ns || /* D4 */
                        client_is_past(request->head.nodeid) || PLANT(FUSE_REMOVED_STALE);
-    return stale ? NULL : fuse_inode_find(request->front, request->node);
+    struct fuse_inode *row = stale ? NULL : fuse_inode_find(request->front, request->node);
+    const bool is_lost = /* its mount was cut off. The kernel would go on with its pages. */
+        row && S_ISREG(row->attr.mode) && client_is_open(request->front->client, row->node);
+    return is_lost ? NULL : row;
 }
 
 struct wire_attr *fuse_inode_remains(const struct fuse_request *request)
@@ -420,8 +466,11 @@ int fuse_inode_error(struct fuse_request *request)
     const struct fuse_inode *row = removable(request);
     const bool is_dir = row && S_ISDIR(row->attr.mode);
     const bool lacks = opcode == FUSE_GETXATTR || opcode == FUSE_REMOVEXATTR;
-    if (!row || !(is_dir || lacks) ||
-        client_getattr(client, &request->cred, request->head.nodeid, &attr) != -ESTALE)
+    if (!row || !(is_dir || lacks))
+        return -ESTALE;
+    /* The client may still know it from when it had no name, and was open. */
+    const int result = client_getattr(client, &request->cred, request->head.nodeid, &attr);
+    if (result != -ESTALE && (result < 0 || attr.nlink > 0))
         return -ESTALE;
     return lacks ? -ENODATA : -ENOENT;
 }

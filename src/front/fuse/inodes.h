@@ -2,7 +2,7 @@
 #ifndef CFS_FRONT_FUSE_INODES_H
 #define CFS_FRONT_FUSE_INODES_H
 
-/* The inodes that the kernel has, but for regular files (theory in inodes.c). */
+/* The inodes that the kernel has, but for regular files with a name (theory in inodes.c). */
 
 #include "base/htable.h"
 #include "base/list.h"
@@ -81,6 +81,10 @@ bool fuse_is_stand_in(const struct fuse_front *front, uint64_t node);
  * some that were removed. */
 may_yield void fuse_check_snapshots(struct fuse_request *request, const struct client_place *place);
 
+/* The request has taken the name. request->remains tells if it was the last one. */
+may_yield void fuse_inode_removed(struct fuse_request *request, const struct client_place *place);
+/* The request closes the file. If it has no name, servers are about to delete it. */
+may_yield void fuse_inode_closed(struct fuse_request *request, const struct client_file *file);
 /* The request has come to -ESTALE. If that is because its inode was removed: the attributes
  * that it has now. Else NULL. The caller may change them, until the next yield. */
 struct wire_attr *fuse_inode_remains(const struct fuse_request *request);

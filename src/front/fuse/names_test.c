@@ -218,6 +218,36 @@ static void removed_body(void)
     CHECK(test.front.inodes.by_node.count == 0 && test.front.inodes.by_place.count == 0);
 }
 
+/* Servers delete a directory whose attributes the mount has got after its removal. */
+static void deleted_later_body(void)
+{
+    start();
+    const uint64_t dir = make_dir(1, "dir");
+    fake.inodes[dir].nlink = 0;
+    fake.faults[RPC_LOOKUP] = (struct fake_fault){.count = 1, .error = -ESTALE};
+    CHECK(serve(FUSE_LOOKUP, dir, (struct slice){0}, "name") == -ENOENT);
+    CHECK(fake.faults[RPC_LOOKUP].count == 0);
+}
+
+/* A program has the file by O_PATH. The kernel has not heard of its last mode. */
+static void removed_file_body(void)
+{
+    const struct fuse_setattr_in cut = {.valid = FATTR_SIZE};
+    const struct client_place place = {1, slice_of("file", 4)};
+    struct wire_attr attr;
+    start();
+    CHECK(client_mknod(test.front.client, &fake_cred, &place, S_IFREG | 0644, 0, &attr) == 0);
+    CHECK(look_up(1, "file") == attr.ino && test.front.inodes.by_node.count == 0);
+    fake.inodes[attr.ino].mode = S_IFREG | 0600;
+    CHECK(serve(FUSE_UNLINK, 1, (struct slice){0}, "file") == 0);
+    fake.inodes[attr.ino].ino = 0;
+    CHECK(get_attr(attr.ino) == 0 && test.reply.attr.attr.nlink == 0 &&
+          test.reply.attr.attr.mode == (S_IFREG | 0600));
+    CHECK(serve(FUSE_SETATTR, attr.ino, slice_of(&cut, sizeof cut), NULL) == -ESTALE);
+    forget(attr.ino, 1);
+    CHECK(test.front.inodes.by_node.count == 0);
+}
+
 /* The kernel has looked up the target of a rename. Then another mount moves that away. */
 static void replaced_body(void)
 {
@@ -541,6 +571,8 @@ static void moved_directories(void **state)
 static void removed_directories(void **state)
 {
     fake_play(21, removed_body);
+    fake_play(21, deleted_later_body);
+    fake_play(21, removed_file_body);
 }
 
 static void replaced_directories(void **state)

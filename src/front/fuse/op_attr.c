@@ -251,7 +251,7 @@ static int set_remains(const struct fuse_request *request, const struct client_s
 {
     const struct file_time now = file_time_at(env_wall_ns());
     struct wire_attr *attr = fuse_inode_remains(request);
-    if (!attr)
+    if (!attr || (set->valid & META_SET_SIZE))
         return -ESTALE;
     attr->mode = set->valid & META_SET_MODE ? (attr->mode & S_IFMT) | set->mode : attr->mode;
     attr->uid = set->valid & META_SET_UID ? set->uid : attr->uid;

@@ -325,6 +325,7 @@ int fuse_op_release(struct fuse_request *request)
     fuse_await_outrun(request, in.fh);
     if (client_file_access(file) & META_WRITES)
         fuse_latch_await(request); /* Z1 in latch.c */
+    fuse_inode_closed(request, file);
     return reply_empty(request, client_release(file));
 }
 

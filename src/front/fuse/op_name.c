@@ -42,6 +42,7 @@ static may_yield int reply_removed(struct fuse_request *request, const struct cl
     result = fuse_change_ends(request, place, NULL, result);
     if (result < 0)
         return result;
+    fuse_inode_removed(request, &(struct client_place){request->node, place->name});
     fuse_name_changed(request, request->node, place);
     return fuse_reply(request, NULL, 0);
 }
@@ -201,6 +202,7 @@ static may_yield int rename_to(struct fuse_request *request, uint64_t target, ui
         fuse_expect_no_replace(request, &from);
     if (result < 0)
         return result;
+    fuse_inode_removed(request, &there);
     uint64_t *noted = &request->front->threads->renamed[request->head.pid % FUSE_TRIES];
     if (*noted != request->head.unique) { /* else an earlier daemon has done this */
         if (!(flags & META_RENAME_EXCHANGE))

@@ -137,7 +137,9 @@ int fuse_request_begin(struct fuse_request *request, struct buf *buf, uint32_t c
         .gid = request->head.gid,
         .checked = true,                               /* mounted with default_permissions */
         .echoes = request->head.opcode == FUSE_LOOKUP, /* X3 of client/shards.c */
+        .remains = &request->remains,
     };
+    request->remains = (struct wire_attr){0};
     return 0;
 }
 
