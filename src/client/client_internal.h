@@ -165,6 +165,7 @@ struct client_inode {
     struct client_held held;
     struct client_behind behind;
     uint32_t small_writes;         /* since it was opened */
+    uint32_t unsure;               /* writes without an answer that its primary has not heard of */
     uint32_t cuts;                 /* truncations by this client that have begun, or ended */
     uint64_t object_changes;       /* requests that may have changed an object */
     uint32_t uses[CLIENT_USES];    /* of them, as adapters say */
@@ -223,6 +224,8 @@ static inline bool client_inode_inline(const struct client_inode *inode)
 void client_inode_lazy_mtime(struct client_inode *inode, struct file_time mtime);
 /* Have everything sent that is kept back: bytes, and the modification time. */
 may_yield must_check int client_inode_flush(struct client_inode *inode);
+/* The same without the bytes that wait. */
+may_yield must_check int client_inode_send_late(struct client_inode *inode);
 /* Does a program have it open for writing, or wait bytes of one here that closes it? */
 bool client_inode_is_written(const struct client_inode *inode);
 /* Ask for the write lease, and to write up to end, or 0; and give it back, with the lazy time. */

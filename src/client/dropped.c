@@ -102,7 +102,9 @@ void client_change_end(struct client_change *change)
 
 void client_inode_failed(struct client_inode *inode, uint64_t changes, int result)
 {
-    if ((result == -ERR_NO_SPACE || result == -EIO || result == -ERR_CANCELED) &&
-        changes != inode->object_changes && !inode->client->options.applies)
+    if (changes == inode->object_changes || inode->client->options.applies)
+        return;
+    inode->unsure += result == -EIO && !PLANT(CLIENT_UNSURE_UNTOLD);
+    if (result == -ERR_NO_SPACE || result == -EIO || result == -ERR_CANCELED)
         client_inode_lazy_mtime(inode, client_now(inode->client));
 }

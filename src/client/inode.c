@@ -116,23 +116,35 @@ static may_yield int send_late(struct client_inode *inode, uint32_t flags)
         meta.req.mtime = inode->mtime_lazy;
         meta.req.age_ns = env_now_ns() - inode->mtime_at_ns + 1;
     }
+    const uint32_t unsure = inode->unsure;
+    meta.req.flags |= unsure > 0 ? META_UNSURE : 0;
     int result = meta_call_attr(inode->client, NULL, &meta, &attr);
+    if (result != -ERR_CANCELED && result != -EIO)
+        inode->unsure -= unsure;
     if (result != -ERR_CANCELED)
         client_inode_told(inode, meta.req.mtime); /* or nobody will ever know */
+    return result;
+}
+
+static bool has_late(const struct client_inode *inode)
+{
+    return inode->mtime_lazy.ns || inode->unsure > 0;
+}
+
+int client_inode_send_late(struct client_inode *inode)
+{
+    if (!has_late(inode))
+        return 0;
+    fiber_mutex_lock(&inode->late_lock); /* it may be on its way already */
+    int result = has_late(inode) ? send_late(inode, 0) : 0;
+    fiber_mutex_unlock(&inode->late_lock);
     return result;
 }
 
 int client_inode_flush(struct client_inode *inode)
 {
     int settled = behind_settle(inode);
-    if (settled < 0)
-        return settled;
-    if (!inode->mtime_lazy.ns)
-        return 0;
-    fiber_mutex_lock(&inode->late_lock); /* it may be on its way already */
-    int result = inode->mtime_lazy.ns ? send_late(inode, 0) : 0;
-    fiber_mutex_unlock(&inode->late_lock);
-    return result;
+    return settled < 0 ? settled : client_inode_send_late(inode);
 }
 
 int client_inode_ask_writer(struct client_inode *inode, bool alone, uint64_t end)
@@ -177,7 +189,7 @@ int client_inode_end_writer(struct client_inode *inode)
     fiber_mutex_lock(&inode->late_lock);
     bool again = inode->held.writer != CLIENT_READS_ONLY; /* it is ours again */
     bool ends = inode->client->ends || (!again && !client_inode_is_written(inode));
-    int result = ends || inode->mtime_lazy.ns ? send_late(inode, ends ? META_WRITER_ENDS : 0) : 0;
+    int result = ends || has_late(inode) ? send_late(inode, ends ? META_WRITER_ENDS : 0) : 0;
     fiber_mutex_unlock(&inode->late_lock);
     fiber_mutex_unlock(&inode->writer_lock);
     return result;

@@ -40,8 +40,8 @@ int client_write_inline(struct client_inode *inode, uint64_t offset, struct slic
 /* ---- objects ----------------------------------------------------------------------------- */
 
 /* Servers that have their part know of no failure elsewhere. What they have put behind the end of
- * the file would show if it grew, and would stay if it were deleted. Without an answer (-EIO) it
- * might still come later. */
+ * the file would show if it grew, and would stay if it were deleted. Without an answer (-EIO) no
+ * cut could end, so the primary is only told (client_inode_failed). */
 void client_cut_strays(struct client_inode *inode, uint64_t stop, int error)
 {
     const bool answered = error != -EIO && error != -ERR_REVOKED;
@@ -54,7 +54,7 @@ void client_cut_strays(struct client_inode *inode, uint64_t stop, int error)
 
 int client_clear_gap(struct client_inode *inode)
 {
-    int result = 0;
+    int result = inode->unsure > 0 ? client_inode_send_late(inode) : 0;
     for (uint32_t i = 0; result == 0 && (inode->attr.flags & ATTR_STRAYS); i++) {
         struct meta_call meta = {.type = RPC_GROW, .req = {.ino = inode->ino, .flags = META_GAP}};
         struct wire_attr attr;

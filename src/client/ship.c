@@ -301,6 +301,7 @@ static void lose(struct batch *batch, int error)
 
 static may_yield void ship_batch(struct client_inode *inode)
 {
+    const uint64_t changes = inode->object_changes;
     struct batch batch;
     batch_begin(inode, &batch);
     int result = send_batch(&batch);
@@ -312,6 +313,8 @@ static may_yield void ship_batch(struct client_inode *inode)
     if (result < 0)
         lose(&batch, result);
     batch_end(&batch);
+    if (result == -EIO)
+        client_inode_failed(inode, changes, result);
 }
 
 static struct kept_call *unanswered_commit(const struct client_behind *behind)

@@ -29,8 +29,7 @@ enum {
 };
 #define META_FILE_SIZE_MAX (1ull << 44) /* 16 TiB: 2^22 objects of 4 MiB */
 
-/* The slot is in the upper bits of an inode number, but not in the first: programs keep these
- * numbers in signed integers. */
+/* The slot is in the upper bits of an inode number. Not in the first: programs keep it signed. */
 static inline uint32_t ino_slot(uint64_t ino)
 {
     return (uint32_t)(ino >> 51) & 4095;
@@ -139,7 +138,8 @@ enum wire_meta_flags {
     META_ACCESSES = 128, /* OPEN, READDIR, READLINK: a read would count. RELEASE: one waits */
     META_XATTR_CREATE = 128,
     META_XATTR_REPLACE = 256,
-    META_RETRY = 512, /* this may be a repetition: look the result up first */
+    META_UNSURE = 256, /* GROW: a write got no answer. Its bytes may lie behind the end. */
+    META_RETRY = 512,  /* this may be a repetition: look the result up first */
     /* GROW, CREATE: the caller wants the write lease. GETATTR, INLINE_READ: he is using it, so it
      * is not to be recalled from those who share it. */
     META_WRITER = 1024,

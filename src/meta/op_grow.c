@@ -82,7 +82,7 @@ static may_yield int before_growth(struct meta_op *op, struct meta_txn *txn,
 static bool is_plain(const struct wire_meta_req *req)
 {
     return (req->size == 0 || (req->flags & META_AHEAD)) && req->mtime.ns == 0 &&
-           !(req->flags & (META_MOVE_OUT | META_SPREAD | META_ROOM | META_STRAYS)) &&
+           !(req->flags & (META_MOVE_OUT | META_SPREAD | META_ROOM | META_STRAYS | META_UNSURE)) &&
            (req->flags & (META_WRITER | META_WRITER_ENDS | META_GAP));
 }
 
@@ -110,6 +110,8 @@ may_yield int op_grow(struct meta_op *op, struct meta_txn *txn)
         result = grow(op, txn, inode);
     if (result < 0)
         return result;
+    if (op->req->flags & META_UNSURE)
+        strays_suspect(inode);
     if (op->req->mtime.ns != 0 || (op->req->flags & (META_WRITTEN | META_STRAYS)))
         inode->marks |= FEED_BIT(FEED_DATA);
     if (op->req->mtime.ns != 0 && op->req->age_ns != 0)

@@ -11,7 +11,8 @@
  * its attributes have ATTR_STRAYS. Nobody knows how far strays reach, so a cut asks every group of
  * data. Therefore it waits for the first gap. Appends and overwrites show no strays, and pay
  * nothing. The primary sees gaps of truncations and of fallocate itself. A writer announces his
- * before he writes (META_GAP).
+ * before he writes (META_GAP). A file may also have strays if a write has got no answer, and its
+ * writer says so (META_UNSURE). A group of data is away then, so no cut could end.
  *
  *     clean --cold start--> may have strays --gap--> DISK_INODE_CUTTING --all have cut--> clean
  *     clean --truncation---------------------------> DISK_INODE_CUTTING --those have cut--> clean
@@ -71,6 +72,12 @@ static may_yield int cut_to(struct meta_op *op, struct txn_inode *inode, uint64_
 static may_yield int cut(struct meta_op *op, struct txn_inode *inode)
 {
     return cut_to(op, inode, META_FILE_SIZE_MAX);
+}
+
+void strays_suspect(struct txn_inode *inode)
+{
+    inode->row.life = DISK_INODE_NO_LIFE;
+    inode->dirty = true;
 }
 
 bool strays_announce(struct txn_inode *inode)

@@ -15,6 +15,8 @@ static inline bool strays_possible(const struct meta_service *service, uint64_t 
 {
     return S_ISREG(row->mode) && row->life != meta_life(service, ino) && !PLANT(META_STRAYS_KEPT);
 }
+/* Have the row say that the file may have strays. Its next gap, or its deletion, has them cut. */
+void strays_suspect(struct txn_inode *inode);
 /* Have the row say that a cut begins (Y3). True: commit that, and wait for it, before the cut.
  * False: it says so already, or this is no regular file. */
 bool strays_announce(struct txn_inode *inode);

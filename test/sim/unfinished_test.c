@@ -2,9 +2,8 @@
 /* Goal: a truncation happens as a whole or not at all, whoever dies in the middle of it (Y5 in
  * meta/stray.c). A reader never gets zeroes for it, and no old byte shows when the file grows.
  * Method: flushes are slow. A file's data are on other nodes than its inode. Each round has a fault
- * at a later moment of the truncation, while another mount reads. In a last scene, a group of
- * the data is away. Virtual time; arguments:
- * seeds. */
+ * at a later moment of the truncation, while another mount reads. In the last scenes, a group of
+ * the data is away during a truncation, or during a write. Virtual time; arguments: seeds. */
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -26,7 +25,7 @@ enum {
 #define STEP_NS  (15 * NS_PER_MS)
 #define LAST_NS  (90 * NS_PER_MS)
 
-enum fault { PRIMARY_DIES, MOUNT_DIES_TOO, POWER_GOES, GROUP_IS_AWAY, FAULTS };
+enum fault { PRIMARY_DIES, MOUNT_DIES_TOO, POWER_GOES, GROUP_IS_AWAY, WRITE_FAILS, FAULTS };
 
 /* A client on a host of its own. */
 struct side {
@@ -244,10 +243,41 @@ static void again_fiber(void *arg)
     run->done = true;
 }
 
+/* Its first piece arrives, behind the end of the file. */
+static void write_in_vain_fiber(void *arg)
+{
+    struct run *run = arg;
+    const int result = put(run->reader.file, FAR - PIECE / 3);
+    EXPECT((result < 0 ? result : client_fsync(run->reader.file)) == -EIO);
+    run->done = true;
+}
+
+static void cut_fiber(void *arg)
+{
+    struct run *run = arg;
+    CHECK(resize(&run->reader, LEFT));
+    run->done = true;
+}
+
+static void gap_fiber(void *arg)
+{
+    struct run *run = arg;
+    const struct side *side = &run->reader;
+    while (!cluster_is_whole(&run->cluster, side->map))
+        fiber_sleep(50 * NS_PER_MS);
+    (void)client_file_error(side->file); /* the next write would tell, too */
+    CHECK(put(side->file, FAR + PIECE));
+    EXPECT(get(side->file, FAR - PIECE / 3, 0) == PIECE);
+    run->done = true;
+}
+
 /* The program must not be told that it may go on: what it writes next would be lost. */
 static void play_outage(struct run *run)
 {
+    const bool writes = run->fault == WRITE_FAILS;
     RUN_ON(run->reader.host, make_fiber);
+    if (writes)
+        RUN_ON(run->reader.host, cut_fiber);
     if (run->failed)
         return;
     const struct map_group far =
@@ -255,10 +285,10 @@ static void play_outage(struct run *run)
                             client_inode_object(run->reader.file->inode, 0), FAR / OBJECT_BYTES);
     for (uint32_t i = 0; i < COPIES; i++)
         cluster_crash(&run->cluster, cluster_index_of(&run->cluster, far.members[i].node));
-    RUN_ON(run->reader.host, in_vain_fiber);
+    RUN_ON(run->reader.host, writes ? write_in_vain_fiber : in_vain_fiber);
     for (uint32_t i = 0; i < COPIES; i++)
         cluster_restart(&run->cluster, cluster_index_of(&run->cluster, far.members[i].node));
-    RUN_ON(run->reader.host, again_fiber);
+    RUN_ON(run->reader.host, writes ? gap_fiber : again_fiber);
 }
 
 static bool play(uint64_t seed, enum fault fault)
@@ -268,9 +298,9 @@ static bool play(uint64_t seed, enum fault fault)
     cluster_set_flushes(&run->cluster, FLUSH_NS);
     run->fault = fault;
     run->reader.host = cluster_host(&run->cluster, ++run->hosts);
-    if (fault == GROUP_IS_AWAY)
+    if (fault >= GROUP_IS_AWAY)
         play_outage(run);
-    for (uint64_t ns = seed % STEP_NS; ns < LAST_NS && fault != GROUP_IS_AWAY; ns += STEP_NS)
+    for (uint64_t ns = seed % STEP_NS; ns < LAST_NS && fault < GROUP_IS_AWAY; ns += STEP_NS)
         play_round(run, ns);
     EXPECT(fault != MOUNT_DIES_TOO || run->unfinished > 0);
     const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);

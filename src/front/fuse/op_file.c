@@ -63,12 +63,19 @@ static may_yield int reply_empty(struct fuse_request *request, int result)
 /* We do not hear of it if a program reads pages that the kernel has. If that would change the time
  * of access, the kernel drops those of a small file: one request brings them back. The open of a
  * large one counts as a read. */
+static bool is_large(const struct client_file *file)
+{
+    struct wire_attr attr;
+    client_file_attr(file, &attr);
+    return attr.size > FUSE_IO_MAX;
+}
+
 static bool reads_again(const struct fuse_request *request, const struct client_file *file)
 {
     struct wire_attr attr;
     client_file_attr(file, &attr);
-    return client_read_counts(file) &&
-           (attr.size <= FUSE_IO_MAX || request->head.opcode != FUSE_OPEN);
+    return attr.size > 0 && client_read_counts(file) &&
+           (!is_large(file) || request->head.opcode != FUSE_OPEN);
 }
 
 static void open_encode(const struct fuse_request *request, struct client_file *file,
@@ -212,7 +219,7 @@ int fuse_op_open(struct fuse_request *request)
     fuse_keep_file(request, &out);
     if ((in.flags & O_ACCMODE) == O_RDWR)
         fuse_latch_await(request); /* Z2 in latch.c */
-    if ((in.flags & O_ACCMODE) == O_RDONLY && (out.open_flags & FOPEN_KEEP_CACHE))
+    if ((in.flags & O_ACCMODE) == O_RDONLY && (out.open_flags & FOPEN_KEEP_CACHE) && is_large(file))
         client_read_elsewhere(file);
     result = fuse_reply(request, &out, sizeof out);
     return result < 0 ? open_undo(request, out.fh, result) : 0;
