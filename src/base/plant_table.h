@@ -355,6 +355,8 @@ X(FUSE_CALL_UNAWAITED, "sizes", 4, "the write lease goes before the kernel has z
 X(FUSE_CHANGE_UNTOLD, "lease", 1, "a late answer hides what another program has changed")
 X(FUSE_REMOVED_STALE, "front-fuse-names", 1, "programs get ESTALE in a removed directory")
 X(FUSE_REMOVED_FILE_STALE, "front-fuse-names", 1, "fstat of a removed file says ESTALE")
+X(FUSE_MOVE_UNDOUBTED, "front-fuse-names", 1, "the kernel renames another directory than we think")
+X(FUSE_FORGET_MISTAKEN, "front-fuse-names", 1, "one thread's FORGET ends the try of another")
 X(FUSE_DEAD_DIR, "front-fuse-names", 1, "the kernel gets a directory that it takes for removed")
 X(FUSE_NO_STAND_IN, "front-fuse-names", 1, "the kernel meets a moved directory in its second try")
 X(FUSE_DIR_MOVED_TWICE, "lease", 4, "two mounts give a directory the same name, and both succeed")

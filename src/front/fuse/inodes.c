@@ -28,6 +28,9 @@
  * D4. A relaxed mount says ESTALE of a removed inode. Its kernel may have come by an old name.
  * D5. Nobody counts the answers about a regular file. Its row goes with the next FORGET, so it has
  *     one only if the kernel has the file.
+ * D6. A rename moves the entry that its thread has found. Another thread may have been told since
+ *     that the name leads elsewhere, or nowhere. So if a place has had several directories that
+ *     the kernel still has, each of them is unsure afterwards.
  *
  * Crash. All rows lie in the kept memory, which grows for them (keep.c). An answer that the next
  * daemon repeats may count twice, and the row stays. So do the rows of half a target.
@@ -58,15 +61,27 @@ struct fuse_inode *fuse_inode_find(const struct fuse_front *front, uint64_t node
     return found ? container_of(found, struct fuse_inode, by_node) : NULL;
 }
 
-struct fuse_inode *fuse_dir_at(const struct fuse_front *front, const struct client_place *place)
+/* The next directory that is at the place, or was there last. after: NULL for the first. */
+static struct fuse_inode *next_at(const struct fuse_front *front, const struct client_place *place,
+                                  struct fuse_inode *after)
 {
-    struct htable_node *found = htable_first(&front->inodes.by_place, fuse_hash_place(place));
+    struct htable_node *found = after
+                                    ? htable_next(&after->by_place)
+                                    : htable_first(&front->inodes.by_place, fuse_hash_place(place));
     for (; found; found = htable_next(found)) {
         struct fuse_inode *dir = container_of(found, struct fuse_inode, by_place);
         if (dir->place.dir == place->dir && slice_equal(dir->place.name, place->name))
             return dir;
     }
     return NULL;
+}
+
+struct fuse_inode *fuse_dir_at(const struct fuse_front *front, const struct client_place *place)
+{
+    struct fuse_inode *dir = next_at(front, place, NULL);
+    while (dir && !dir->placed)
+        dir = next_at(front, place, dir);
+    return dir;
 }
 
 /* ---- places ---------------------------------------------------------------------------------- */
@@ -78,23 +93,34 @@ static bool lists_snapshots(const struct fuse_front *front, uint64_t dir)
            id.snapshot == META_SNAPSHOTS;
 }
 
+static bool has_place(const struct fuse_inode *row)
+{
+    return S_ISDIR(row->attr.mode) && row->place.name.bytes > 0;
+}
+
 static void place_insert(struct fuse_front *front, struct fuse_inode *dir)
 {
     htable_insert(&front->inodes.by_place, &dir->by_place, fuse_hash_place(&dir->place));
     list_init(&dir->link);
-    if (lists_snapshots(front, dir->place.dir)) {
+    if (dir->placed && lists_snapshots(front, dir->place.dir)) {
         list_push_back(&front->inodes.snapshots, &dir->link);
         front->inodes.checks_due += CHECKS_PER_SNAPSHOT;
     }
 }
 
-static void unplace(struct fuse_front *front, struct fuse_inode *dir)
+static void unplace(struct fuse_inode *dir)
 {
     if (!dir || !dir->placed)
         return;
-    htable_remove(&front->inodes.by_place, &dir->by_place);
     list_remove(&dir->link);
     dir->placed = false;
+}
+
+static void place_remove(struct fuse_front *front, struct fuse_inode *row)
+{
+    unplace(row);
+    if (has_place(row))
+        htable_remove(&front->inodes.by_place, &row->by_place);
 }
 
 static void put_at(struct fuse_front *front, struct fuse_inode *dir,
@@ -104,8 +130,8 @@ static void put_at(struct fuse_front *front, struct fuse_inode *dir,
     dir->expired = false;
     if (there == dir)
         return;
-    unplace(front, there);
-    unplace(front, dir);
+    unplace(there);
+    place_remove(front, dir);
     dir->place.dir = place->dir;
     assert(place->name.bytes <= sizeof dir->name); /* a server has found or made it */
     dir->place.name =
@@ -126,7 +152,7 @@ static void row_resume(struct fuse_front *front, struct fuse_inode *row)
     row->expired = false; /* the kernel may not have been told */
     row->placed = row->placed && !fuse_dir_at(front, &row->place);
     htable_insert(&front->inodes.by_node, &row->by_node, row->node);
-    if (row->placed)
+    if (has_place(row))
         place_insert(front, row);
 }
 
@@ -168,7 +194,7 @@ static struct fuse_inode *row_new(struct fuse_front *front, uint64_t node,
 
 static void row_free(struct fuse_front *front, struct fuse_inode *row)
 {
-    unplace(front, row);
+    place_remove(front, row);
     htable_remove(&front->inodes.by_node, &row->by_node);
     row_give(front, row);
 }
@@ -192,11 +218,28 @@ void fuse_dir_note(struct fuse_front *front, const struct client_place *place,
     put_at(front, dir, place);
 }
 
+/* D6. The kernel moves what it had at the place to another directory. */
+static void doubt(struct fuse_front *front, const struct client_place *place)
+{
+    struct fuse_inode *last = fuse_dir_at(front, place), *dir = NULL;
+    while ((dir = next_at(front, place, dir)) != NULL) {
+        if (dir->placed || dir->dead || PLANT(FUSE_MOVE_UNDOUBTED))
+            continue;
+        dir->unsure = true;
+        if (last)
+            last->unsure = true;
+    }
+}
+
 void fuse_dirs_moved(struct fuse_front *front, const struct client_place *from,
                      const struct client_place *to, bool exchanged)
 {
     struct fuse_inode *moved = fuse_dir_at(front, from), *other = fuse_dir_at(front, to);
-    unplace(front, other);
+    if (from->dir != to->dir)
+        doubt(front, from);
+    if (from->dir != to->dir && exchanged)
+        doubt(front, to);
+    unplace(other);
     if (moved)
         put_at(front, moved, to);
     if (other && exchanged)
@@ -205,7 +248,7 @@ void fuse_dirs_moved(struct fuse_front *front, const struct client_place *from,
 
 void fuse_dir_gone(struct fuse_front *front, const struct client_place *place)
 {
-    unplace(front, fuse_dir_at(front, place));
+    unplace(fuse_dir_at(front, place));
 }
 
 bool fuse_dir_is_elsewhere(const struct fuse_front *front, uint64_t node, uint64_t parent)
@@ -214,12 +257,12 @@ bool fuse_dir_is_elsewhere(const struct fuse_front *front, uint64_t node, uint64
     return dir && (dir->unsure || dir->dead || dir->place.dir != parent);
 }
 
-bool fuse_dir_is_above(const struct fuse_front *front, uint64_t node, uint64_t below)
+bool fuse_dir_is_above(const struct fuse_front *front, uint64_t node, uint64_t below, bool perhaps)
 {
     for (uint32_t depth = 0; depth < DEPTH_MAX && below != node; depth++) {
         const struct fuse_inode *dir = fuse_inode_find(front, below);
-        if (!dir)
-            return false;
+        if (!dir || (perhaps && dir->unsure))
+            return dir != NULL;
         below = dir->place.dir;
     }
     return below == node;

@@ -17,7 +17,7 @@ struct fuse_inode {
     uint32_t is_used; /* written last */
     uint64_t node;
     struct htable_node by_node;
-    struct htable_node by_place; /* only if placed */
+    struct htable_node by_place; /* of a directory, also if it is not placed */
     uint64_t lookups;            /* answers that the kernel has not forgotten */
     struct wire_attr attr;       /* of the last one */
     struct list link;            /* in fuse_inodes.free or .snapshots, or in neither */
@@ -65,9 +65,9 @@ void fuse_inode_told(struct fuse_front *front, uint64_t node, const struct wire_
                      uint64_t lookups);
 void fuse_inode_forget(struct fuse_front *front, uint64_t node, uint64_t lookups);
 /* Would the kernel have to move this directory, if it found it in that one, or is it dead? And is
- * it above that one? */
+ * it above that one? perhaps: also if the kernel's place of a directory on the way is unsure. */
 bool fuse_dir_is_elsewhere(const struct fuse_front *front, uint64_t node, uint64_t parent);
-bool fuse_dir_is_above(const struct fuse_front *front, uint64_t node, uint64_t below);
+bool fuse_dir_is_above(const struct fuse_front *front, uint64_t node, uint64_t below, bool perhaps);
 
 /* A new stand-in for the directory, for one answer about a name. */
 uint64_t fuse_stand_in(struct fuse_front *front, const struct client_place *place,

@@ -31,8 +31,8 @@
  * is told to forget the old name first. If it has the directory even then, it may try. At the
  * thread's next request we find out whether that has worked. But if it may fail and will not try
  * again, the answer is a stand-in (inodes.c): in a second try, and in mkdir and its like, which
- * have none, while others change names here. So it is if the kernel has the directory above the new
- * place. It would say ELOOP.
+ * have none, while others change names here. So it is if the kernel may have the directory above
+ * the new place. It would say ELOOP.
  *
  * If a directory has kept its parent, the kernel just gives its entry the new name. A rename that
  * has found it by the old name then has nothing left to do, and succeeds. So that thread gets a
@@ -452,6 +452,18 @@ static may_yield bool shake_off(struct fuse_request *request, struct slice name,
     return is_let_go(request, ino);
 }
 
+/* A FORGET does not say whose answer the kernel has dropped. */
+static bool is_moved_by_others(const struct fuse_request *request, uint64_t ino)
+{
+    for (uint32_t i = 0; i < FUSE_TRIES && !PLANT(FUSE_FORGET_MISTAKEN); i++) {
+        const struct fuse_try *try = &request->front->threads->tries[i];
+        if (try->dir == ino && try->thread != request->head.pid + 1 &&
+            env_now_ns() < try->since_ns + TRY_NS)
+            return true;
+    }
+    return false;
+}
+
 /* The attributes are valid for no time, so the thread asks for them if it gets there. */
 static may_yield int reply_to_move(struct fuse_request *request, const struct client_place *place,
                                    const struct wire_attr *attr)
@@ -461,7 +473,9 @@ static may_yield int reply_to_move(struct fuse_request *request, const struct cl
     note_try(request, NULL, NULL);
     try_place(request)->dir = attr->ino;
     try_place(request)->move = ++dir->moves;
-    dir->checker = fuse_ino_at(request->front, place) ? request->head.pid + 1 : 0;
+    const bool checks =
+        fuse_ino_at(request->front, place) && !is_moved_by_others(request, attr->ino);
+    dir->checker = checks ? request->head.pid + 1 : 0;
     dir->unsure = true;
     fuse_note_gone(request->front, place);
     row->pid = request->head.pid;
@@ -534,9 +548,10 @@ int fuse_reply_dir(struct fuse_request *request, const struct client_place *plac
         return -ERR_CROSSED;
     if (!twice && !is_dead(request, attr->ino) &&
         fuse_dir_is_elsewhere(front, attr->ino, there.dir)) {
-        const bool above = fuse_dir_is_above(front, attr->ino, there.dir);
+        const bool above = fuse_dir_is_above(front, attr->ino, there.dir, false);
         stays = above || !shake_off(request, place->name, attr->ino);
-        if (stays && (above || has_no_other_try(request)))
+        if (stays && (above || fuse_dir_is_above(front, attr->ino, there.dir, true) ||
+                      has_no_other_try(request)))
             stand_in = new_stand_in(front, &there, attr);
     }
     if (stand_in == 0 && (twice || is_dead(request, attr->ino))) { /* it may have died meanwhile */

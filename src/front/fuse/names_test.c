@@ -26,6 +26,7 @@ static struct {
     char told_name[META_NAME_MAX + 1];
     uint64_t forgotten; /* the last inode that the kernel was to forget */
     uint64_t unique;
+    uint32_t thread; /* from THREAD on */
     struct kept_work *work;
     int error;
     union {
@@ -57,7 +58,7 @@ static int64_t test_writev(struct fuse_device *self, const struct iovec *parts, 
 static int serve(uint32_t opcode, uint64_t node, struct slice fixed, const char *name)
 {
     const struct fuse_in_header head = {
-        .opcode = opcode, .unique = test.unique += 2, .nodeid = node, .pid = THREAD};
+        .opcode = opcode, .unique = test.unique += 2, .nodeid = node, .pid = THREAD + test.thread};
     struct fuse_request request = test_request(&test.front, &test.device);
     CHECK(
         test_serve(&request, head, fixed, slice_of(name, name ? strlen(name) + 1 : 0), test.work));
@@ -198,6 +199,44 @@ static void moved_body(void)
     others_move(b, 1, "below");
     others_move(1, below, "b");
     CHECK(look_up(below, "b") != b && test.reply.entry.attr.ino == b);
+}
+
+/* A rename has found a directory. Then another mount puts a second one there, and a stat hears of
+ * that. The kernel moves the first one, and keeps the second one where it was. */
+static void overtaken_body(void)
+{
+    start();
+    const uint64_t a = make_dir(1, "a"), b = make_dir(1, "b"), c = make_dir(1, "c");
+    const uint64_t first = make_dir(a, "dir"), second = make_dir(c, "dir");
+    struct {
+        struct fuse_rename_in in;
+        char from[4];
+    } __attribute__((packed)) rename = {{.newdir = b}, "dir"};
+    others_move(a, 1, "dir");
+    others_move(c, a, "dir");
+    note(a, "dir", second, S_IFDIR);
+    CHECK(serve(FUSE_RENAME, a, slice_of(&rename, sizeof rename), "dir") == 0);
+    CHECK(fuse_dir_is_elsewhere(&test.front, first, a) &&
+          fuse_dir_is_elsewhere(&test.front, second, b));
+    others_move(1, first, "c"); /* the kernel may have the first one below it: no ELOOP */
+    CHECK(look_up(first, "c") != c && test.reply.entry.attr.ino == c);
+}
+
+/* Two threads meet a directory that moves on. The kernel forgets the answer to the first one. */
+static void two_threads_body(void)
+{
+    start();
+    const uint64_t a = make_dir(1, "a"), b = make_dir(1, "b"), c = make_dir(1, "c");
+    const uint64_t dir = make_dir(a, "dir");
+    note(b, "dir", 100, S_IFDIR);
+    note(c, "dir", 101, S_IFDIR);
+    others_move(a, b, "dir");
+    CHECK(look_up(b, "dir") == dir);
+    others_move(b, c, "dir");
+    test.thread = 1;
+    CHECK(look_up(c, "dir") == dir);
+    forget(dir, 1);
+    CHECK(look_up(c, "dir") != dir); /* it may be the second try */
 }
 
 static void removed_body(void)
@@ -566,6 +605,8 @@ static void owners(void **state)
 static void moved_directories(void **state)
 {
     fake_play(21, moved_body);
+    fake_play(21, two_threads_body);
+    fake_play(21, overtaken_body);
 }
 
 static void removed_directories(void **state)
