@@ -19,8 +19,9 @@ import threading
 import time
 
 ROOT, FILE = 1, 2
-OPCODES = {1: "LOOKUP", 2: "FORGET", 3: "GETATTR", 4: "SETATTR", 10: "UNLINK", 12: "RENAME", 14: "OPEN", 15: "READ", 16: "WRITE",
-           18: "RELEASE", 22: "GETXATTR", 25: "FLUSH", 26: "INIT", 42: "BATCH_FORGET", 43: "FALLOCATE", 47: "COPY_FILE_RANGE", 50: "SYNCFS"}
+OPCODES = {1: "LOOKUP", 2: "FORGET", 3: "GETATTR", 4: "SETATTR", 9: "MKDIR", 10: "UNLINK", 11: "RMDIR", 12: "RENAME", 14: "OPEN",
+           15: "READ", 16: "WRITE", 18: "RELEASE", 22: "GETXATTR", 25: "FLUSH", 26: "INIT", 42: "BATCH_FORGET", 43: "FALLOCATE", 45: "RENAME2",
+           47: "COPY_FILE_RANGE", 50: "SYNCFS"}
 ASYNC_READ, BIG_WRITES, AUTO_INVAL_DATA, POSIX_ACL, HANDLE_KILLPRIV_V2 = 1 << 0, 1 << 5, 1 << 12, 1 << 20, 1 << 28
 DIRECT_IO, KEEP_CACHE = 1, 2
 INVAL_INODE, INVAL_ENTRY, STORE = 2, 3, 4
@@ -38,6 +39,7 @@ class Tiny:
         self.init_flags = 0  # further ones
         self.name_s = self.attr_s = 0  # for how long names and attributes are valid
         self.directories = {}  # name: node, in every directory; all other names lead to the file
+        self.errors = {}  # name of a request: its errno
         self.seen = []  # all requests
         self.holds = lambda request: False  # such a request stays without an answer
         self.held = []
@@ -61,6 +63,8 @@ class Tiny:
 
     def answer_to(self, request):
         """Its bytes, or an errno."""
+        if request.name in self.errors:
+            return self.errors[request.name]
         if request.name == "INIT":
             flags = ASYNC_READ | BIG_WRITES | AUTO_INVAL_DATA | HANDLE_KILLPRIV_V2 | self.init_flags
             return struct.pack("4I2H2I", 7, 34, 0, flags, 16, 12, 1 << 16, 1).ljust(64, b"\0")  # no reading ahead
@@ -78,7 +82,7 @@ class Tiny:
             _, offset, size, _, _, flags = struct.unpack_from("2Q2IQI", request.body)
             self.put(len(self.content) if flags & os.O_APPEND else offset, request.body[40:])
             return struct.pack("2I", size, 0)
-        return {"FLUSH": b"", "RELEASE": b"", "FALLOCATE": b"", "GETXATTR": errno.ENODATA}.get(request.name, errno.ENOSYS)
+        return {"FLUSH": b"", "RELEASE": b"", "FALLOCATE": b"", "RMDIR": b"", "GETXATTR": errno.ENODATA}.get(request.name, errno.ENOSYS)
 
     def answer(self, request):
         answer = self.answer_to(request)
