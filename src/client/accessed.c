@@ -12,6 +12,7 @@
  *     unwatched (K9 in known.c)         with the next closes (release.c)
  *     written by us, or delegated       after LATE_NS: files are written and read in turn
  *     seen without leases (relaxed)     after LATE_NS
+ *     read before, mtime in the future  after LATE_NS: each read of it counts
  *     anything else                     now, and the read waits
  *
  * Invariants.
@@ -19,12 +20,13 @@
  *     its delegation.
  * Q2. A read that waits is shown only afterwards. So a second one here waits, too.
  * Q3. A read says which change of the inode its reader knew (U5 in meta/accessed.c).
+ * Q4. Our time is not shown after a change by another client: that may have set it.
  *
  * Failures. The process dies: the times of the last second are lost. Servers do not answer within
  * TELL_NS, or FLUSH_NS for Q1: the time comes late.
  *
  * Limits. If another client sets the time within SHOWN_NS after a read here, a relaxed client shows
- * the time of the read for so long. */
+ * the time of the read for so long. So may one that goes on changing names, and has no lease. */
 #include "client/client_internal.h"
 
 #include <sys/stat.h>
@@ -32,6 +34,7 @@
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/plant.h"
+#include "format/relatime.h"
 
 #define LATE_NS  NS_PER_S
 #define SHOWN_NS (3 * NS_PER_S)      /* by then the server has it */
@@ -167,8 +170,10 @@ void client_accessed(struct client *client, const struct wire_attr *attr, uint64
                                       .change = attr->change,
                                       .atime = {MAX(client_now(client).ns, attr->ctime.ns + 1)}};
     struct client_access *row = row_of(client, read.ino);
-    const bool has_time =
-        client->options.believe_ns || client->options.brief || is_ours(client, read.ino);
+    struct wire_attr shown = *attr;
+    client_access_show(client, &shown);
+    const bool has_time = client->options.believe_ns || client->options.brief ||
+                          is_ours(client, read.ino) || !wire_read_is_first(&shown, read.atime);
     if (has_time && show(client, &read))
         send_late(client, row);
     else if (!known_is_unwatched(client, read.ino, unwatched_ns) ||
@@ -210,12 +215,32 @@ void client_accesses_flush(struct client *client, uint64_t ino)
     flush(client, ino, true);
 }
 
+/* Q4. Could the server have made this change before it had our read? */
+static bool may_lack(const struct client *client, const struct client_access *row,
+                     const struct wire_attr *attr)
+{
+    const uint64_t since_ns = env_now_ns() - MIN(env_now_ns(), META_LEASE_NS);
+    return attr->change <= row->change || client->options.believe_ns || !list_empty(&row->link) ||
+           known_touched(client, attr->ino, since_ns) || client->links_changed_ns >= since_ns;
+}
+
 void client_access_show(struct client *client, struct wire_attr *attr)
 {
     const struct client_access *row = row_of(client, attr->ino);
     if (row->ino == attr->ino && row->atime.ns > attr->atime.ns &&
-        row->atime.ns + SHOWN_NS > client_now(client).ns)
+        row->atime.ns + SHOWN_NS > client_now(client).ns && may_lack(client, row, attr))
         attr->atime = row->atime;
+}
+
+void client_access_recalled(struct client *client, uint64_t ino, bool changes)
+{
+    const struct client_access *row = row_of(client, ino);
+    const struct file_time atime = row->atime;
+    client_access_flush(client, ino);
+    if (!changes || row->ino != ino || row->atime.ns != atime.ns || !list_empty(&row->link))
+        return;
+    client_access_forget(client, ino);
+    known_recalled(client, ino, 0); /* an answer of this moment may lack it */
 }
 
 void client_access_forget(struct client *client, uint64_t ino)

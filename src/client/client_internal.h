@@ -165,7 +165,7 @@ struct client_inode {
     struct client_held held;
     struct client_behind behind;
     uint32_t small_writes;         /* since it was opened */
-    uint32_t unsure;               /* writes without an answer that its primary has not heard of */
+    uint32_t unsure;               /* writes without an answer; mtime_lazy stays until told */
     uint32_t cuts;                 /* truncations by this client that have begun, or ended */
     uint64_t object_changes;       /* requests that may have changed an object */
     uint32_t uses[CLIENT_USES];    /* of them, as adapters say */

@@ -123,20 +123,17 @@ static may_yield int send_late(struct client_inode *inode, uint32_t flags)
         inode->unsure -= unsure;
     if (result != -ERR_CANCELED)
         client_inode_told(inode, meta.req.mtime); /* or nobody will ever know */
+    if (inode->unsure > 0)
+        client_inode_lazy_mtime(inode, inode->mtime_lazy); /* it is sent again */
     return result;
-}
-
-static bool has_late(const struct client_inode *inode)
-{
-    return inode->mtime_lazy.ns || inode->unsure > 0;
 }
 
 int client_inode_send_late(struct client_inode *inode)
 {
-    if (!has_late(inode))
+    if (!inode->mtime_lazy.ns)
         return 0;
     fiber_mutex_lock(&inode->late_lock); /* it may be on its way already */
-    int result = has_late(inode) ? send_late(inode, 0) : 0;
+    int result = inode->mtime_lazy.ns ? send_late(inode, 0) : 0;
     fiber_mutex_unlock(&inode->late_lock);
     return result;
 }
@@ -189,7 +186,7 @@ int client_inode_end_writer(struct client_inode *inode)
     fiber_mutex_lock(&inode->late_lock);
     bool again = inode->held.writer != CLIENT_READS_ONLY; /* it is ours again */
     bool ends = inode->client->ends || (!again && !client_inode_is_written(inode));
-    int result = ends || has_late(inode) ? send_late(inode, ends ? META_WRITER_ENDS : 0) : 0;
+    int result = ends || inode->mtime_lazy.ns ? send_late(inode, ends ? META_WRITER_ENDS : 0) : 0;
     fiber_mutex_unlock(&inode->late_lock);
     fiber_mutex_unlock(&inode->writer_lock);
     return result;
@@ -267,7 +264,8 @@ void client_serve_recall(void *context, struct rpc_request *request)
     if ((req->flags & RECALL_LEASE) && client->forget)
         client->forget(client->forget_context, req->ino, request->tail, false);
     if (result == 0)
-        client_access_flush(client, req->ino);
+        client_access_recalled(client, req->ino,
+                               (req->flags & RECALL_LEASE) && request->tail.bytes == 0);
     rpc_reply(request, result, result < 0 ? NULL : &reply, (struct slice){0},
               (struct buf_slice){0});
 }
@@ -310,8 +308,8 @@ uint64_t client_when_ns(const struct client *client, struct file_time then)
 
 void client_inode_told(struct client_inode *inode, struct file_time mtime)
 {
-    if (mtime.ns == 0 || inode->mtime_lazy.ns != mtime.ns)
-        return; /* there was none; or there is a later one */
+    if (mtime.ns == 0 || inode->mtime_lazy.ns != mtime.ns || inode->unsure > 0)
+        return; /* there was none; or there is a later one; or more has to go with it */
     known_time_told(inode->client, inode->ino);
     inode->mtime_lazy.ns = 0;
     kept_mtime_sent(inode);

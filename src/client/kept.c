@@ -539,6 +539,7 @@ void kept_mtime_note(const struct client_inode *inode)
     row->mtime = inode->mtime_lazy;
     row->at_ns = inode->mtime_at_ns;
     row->change = inode->mtime_change;
+    row->unsure = inode->unsure;
     __atomic_store_n(&row->ino, inode->ino, __ATOMIC_RELEASE);
 }
 
@@ -560,6 +561,7 @@ static void mtimes_restore(struct client *client)
         client_inode_lazy_mtime(inode, row.mtime);
         inode->mtime_at_ns = row.at_ns ? row.at_ns : client_when_ns(client, row.mtime);
         inode->mtime_change = row.change;
+        inode->unsure = row.unsure;
         kept_mtime_note(inode);
         client_inode_put(inode);
     }

@@ -68,6 +68,7 @@ struct kept_mtime {
     struct file_time mtime;
     uint64_t at_ns;  /* by env_now_ns; 0: not known */
     uint64_t change; /* of the inode then */
+    uint32_t unsure; /* as in struct client_inode */
 };
 enum { KEPT_MTIMES = 4096 };
 

@@ -199,6 +199,8 @@ int client_fallocate(struct client_file *file, uint32_t mode, uint64_t offset, u
     struct client_inode *inode = client_inode_get(file->inode);
     struct client_change change;
     int result = behind_stop(inode);
+    if (result == 0 && inode->unsure > 0) /* it may leave a gap */
+        result = client_inode_send_late(inode);
     const int begun = client_change_begin(&change, inode->client, inode->ino, 0);
     if (result == 0)
         result = begun < 0 ? begun : change_room(inode, mode, offset, offset + bytes);

@@ -101,7 +101,7 @@ static may_yield int set_all(struct client *client, const struct client_cred *cr
     const int queued = client_queue(client, &inode->meta_lock);
     if (result == 0)
         result = queued;
-    if (result == 0 && (wanted.valid & (META_SET_MTIME | META_SET_MTIME_NOW)))
+    if (result == 0 && (wanted.valid & (META_SET_MTIME | META_SET_MTIME_NOW)) && inode->unsure == 0)
         inode->mtime_lazy.ns = 0; /* what the user says now counts */
     if (result == 0)
         result = setattr_locked(client, cred, ino, &wanted, &attr);

@@ -7,7 +7,7 @@
 
 #include <cmocka.h>
 
-#include "format/wire_meta.h"
+#include "format/relatime.h"
 
 static void check(int64_t seconds, long ns, int64_t expected_s, long expected_ns)
 {

@@ -100,12 +100,6 @@ static inline uint32_t wire_mode_unprivileged(uint32_t mode)
 {
     return mode & ~(uint32_t)(mode & 0010 ? 06000 : 04000);
 }
-/* relatime: a read counts only if there was none since the last change, or for a day. */
-static inline bool wire_read_counts(const struct wire_attr *attr, struct file_time now)
-{
-    return attr->atime.ns <= MAX(attr->mtime.ns, attr->ctime.ns) ||
-           now.ns >= attr->atime.ns + 86400 * NS_PER_S;
-}
 
 enum wire_meta_valid { /* SETATTR: which fields are to be set */
                        META_SET_MODE = 1,

@@ -29,6 +29,7 @@
 #include "meta/accessed.h"
 
 #include "base/plant.h"
+#include "format/relatime.h"
 #include "meta/recall.h"
 #include "meta/stranger.h"
 
@@ -37,10 +38,15 @@ struct noting {
     uint64_t ino;
 };
 
-static bool counts(const struct disk_inode *row, struct file_time now)
+static struct wire_attr times_of(const struct disk_inode *row)
 {
-    const struct wire_attr times = {.atime = row->atime, .mtime = row->mtime, .ctime = row->ctime};
-    return wire_read_counts(&times, now);
+    return (struct wire_attr){.atime = row->atime, .mtime = row->mtime, .ctime = row->ctime};
+}
+
+static bool is_unread(const struct disk_inode *row, struct file_time now)
+{
+    const struct wire_attr times = times_of(row);
+    return wire_read_is_first(&times, now);
 }
 
 /* ---- unwatched inodes ------------------------------------------------------------------------ */
@@ -49,7 +55,7 @@ void accessed_grant(struct meta_op *op, const struct disk_inode *row)
 {
     const struct wire_meta_req *req = op->req;
     if (!(req->flags & META_ACCESSES) || !(op->rep.attr.flags & ATTR_LEASED) || req->snapshot ||
-        op->rights.read_only || op->mg->dead || inode_is_split(row) || !counts(row, op->now) ||
+        op->rights.read_only || op->mg->dead || inode_is_split(row) || !is_unread(row, op->now) ||
         strangers_left(op->mg, req->session))
         return;
     if (lease_unwatch(&op->service->leases, req->ino, req->session, env_now_ns()))
@@ -65,7 +71,7 @@ static bool find_reader(const struct meta_op *op, uint64_t ino, struct lease_hol
 bool accessed_is_untold(const struct meta_op *op, uint64_t ino, const struct disk_inode *row)
 {
     struct lease_holder reader;
-    return counts(row, op->now) && find_reader(op, ino, &reader);
+    return is_unread(row, op->now) && find_reader(op, ino, &reader);
 }
 
 void accessed_collect(struct meta_op *op, uint64_t ino)
@@ -83,9 +89,10 @@ void accessed_collect(struct meta_op *op, uint64_t ino)
 static bool moves_time(const struct disk_inode *row, const struct wire_release *read,
                        struct file_time atime)
 {
+    const struct wire_attr times = times_of(row);
     return op_check_fixed(row, 0) == 0 && read->change >= row->atime_set && /* U5 */
            atime.ns > row->atime.ns &&
-           (inode_is_split(row) || row->writer != 0 || counts(row, atime));
+           (inode_is_split(row) || row->writer != 0 || wire_read_counts(&times, atime));
 }
 
 /* U4 */

@@ -202,10 +202,11 @@ int ancestors_check_trashed(struct meta_op *op, uint64_t dir)
 /* ---- requests -------------------------------------------------------------------------------- */
 
 /* Some verbs only end what has begun, or need a capability anyway. */
-static bool needs_open_way(const struct meta_verb *verb)
+static bool needs_open_way(const struct meta_verb *verb, const struct wire_meta_req *req)
 {
-    return !(verb->flags & META_VERB_ANY_INO) && verb->type != RPC_RELEASE &&
-           verb->type != RPC_SYNC && verb->type != RPC_LOCK;
+    const bool ends = verb->type == RPC_RELEASE && !(req->flags & META_ACCESSES);
+    return !(verb->flags & META_VERB_ANY_INO) && !ends && verb->type != RPC_SYNC &&
+           verb->type != RPC_LOCK;
 }
 
 /* dir: the row of the request's first inode. Both are of one volume, or the verb refuses. */
@@ -229,7 +230,7 @@ static may_yield int climb_from_both(struct climber *climber, const struct meta_
 {
     const struct wire_meta_req *req = climber->op->req;
     struct disk_inode row = {0};
-    if (!needs_open_way(verb))
+    if (!needs_open_way(verb, req))
         return climb_from_second(climber, verb->type, &row);
     if (req->snapshot == META_SNAPSHOTS)
         return climb(climber, (struct version){.ino = req->ino});

@@ -278,7 +278,8 @@ may_yield int op_open(struct meta_op *op)
     }
     op_reply_attr(op, ino, &row);
     op_reply_open(op, &row, open_id);
-    accessed_grant(op, &row);
+    if (op->rep.cap.rights & CAP_READS)
+        accessed_grant(op, &row);
     return 0;
 }
 

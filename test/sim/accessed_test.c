@@ -199,6 +199,42 @@ static may_yield void together(struct run *run)
     close_file(run, 1);
 }
 
+/* The other client sets the time: while the reader has a lease, and when that has ended. */
+static may_yield void set_later(struct run *run, uint64_t pause_ns, bool changes)
+{
+    const struct client_setattr mode = {.valid = META_SET_MODE, .mode = 0600};
+    const struct client_setattr old = {.valid = META_SET_ATIME, .atime = {1}};
+    struct wire_attr attr = {0};
+    make(run, SMALL);
+    read_it(run, SMALL);
+    if (changes)
+        CHECK(client_setattr(run->reader, &root, run->ino, &mode, &attr));
+    EXPECT(!changes || attr.atime.ns > attr.mtime.ns);
+    fiber_sleep(pause_ns);
+    CHECK(client_setattr(run->other, &root, run->ino, &old, &attr));
+    CHECK(client_getattr(run->reader, &root, run->ino, &attr));
+    EXPECT(attr.atime.ns == 1);
+}
+
+/* Each read counts, and only the first one waits. */
+static may_yield void from_the_future(struct run *run)
+{
+    const struct client_setattr set = {.valid = META_SET_MTIME,
+                                       .mtime = file_time_at(env_wall_ns() + 3600 * NS_PER_S)};
+    struct wire_attr attr;
+    make(run, SMALL);
+    CHECK(client_setattr(run->other, &root, run->ino, &set, &attr));
+    CHECK(client_open(run->reader, &reads, run->ino, &run->files[0]));
+    read_it(run, WRITTEN);
+    const uint64_t before = calls_of(run->reader);
+    for (uint32_t i = 0; i < 10; i++) {
+        fiber_sleep(NS_PER_MS);
+        read_it(run, WRITTEN);
+    }
+    EXPECT(calls_of(run->reader) == before);
+    close_file(run, 0);
+}
+
 static void scenes_fiber(void *arg)
 {
     struct run *run = arg;
@@ -213,6 +249,9 @@ static void scenes_fiber(void *arg)
             scene(run, kind, look, i % 2);
     }
     together(run);
+    for (uint32_t i = 0; i < 4; i++)
+        set_later(run, i % 2 * (3 * META_LEASE_NS / 2), i / 2);
+    from_the_future(run);
     run->done = true;
 }
 

@@ -251,6 +251,11 @@ static void try_door(struct run *run, struct user *user)
        0);
     memcpy(&attr, user->forger.tail, sizeof attr);
     IS(attr.ino == run->file, opens);
+    const struct wire_release read = {.ino = run->file};
+    const struct wire_meta_req tells = {
+        .flags = META_ACCESSES, .ino = run->file, .value_bytes = sizeof read};
+    IS(forger_say_with(&user->forger, RPC_RELEASE, tells, slice_of(&read, sizeof read)),
+       opens ? 0 : -EACCES);
 }
 
 /* The first snapshot saw home closed, the second one open. */

@@ -25,7 +25,16 @@ enum {
 #define STEP_NS  (15 * NS_PER_MS)
 #define LAST_NS  (90 * NS_PER_MS)
 
-enum fault { PRIMARY_DIES, MOUNT_DIES_TOO, POWER_GOES, GROUP_IS_AWAY, WRITE_FAILS, FAULTS };
+enum fault {
+    PRIMARY_DIES,
+    MOUNT_DIES_TOO,
+    POWER_GOES,
+    GROUP_IS_AWAY,
+    WRITE_FAILS,
+    ROOM_FOLLOWS,
+    WRITER_IS_CUT_OFF,
+    FAULTS
+};
 
 /* A client on a host of its own. */
 struct side {
@@ -39,6 +48,7 @@ struct run {
     struct cluster cluster;
     struct side writer;
     struct side reader;
+    uint64_t ino;        /* of a file that was closed */
     uint32_t made;       /* files */
     uint32_t hosts;      /* of clients */
     uint32_t primary;    /* of the file's inode; from 0 */
@@ -252,6 +262,26 @@ static void write_in_vain_fiber(void *arg)
     run->done = true;
 }
 
+/* The write does not wait in a buffer, so no fsync comes between it and the next call. */
+static void write_through_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct client_file *file = run->reader.file;
+    const struct buf_slice data = {buf_new(PIECE), 0, PIECE};
+    memset(data.buf->data, 'x', PIECE);
+    EXPECT(client_write_inode(file->inode, FAR - PIECE / 3, data, NULL) == -EIO);
+    buf_put(data.buf);
+    if (run->fault == ROOM_FOLLOWS) { /* its cut would need the group that is away */
+        EXPECT(client_fallocate(file, 0, FAR - 100, 99) == -EIO);
+    } else {
+        run->ino = client_file_ino(file);
+        (void)client_release(file); /* it fails, too */
+        run->reader.file = NULL;
+        fiber_sleep(300 * NS_PER_S);
+    }
+    run->done = true;
+}
+
 static void cut_fiber(void *arg)
 {
     struct run *run = arg;
@@ -265,6 +295,10 @@ static void gap_fiber(void *arg)
     const struct side *side = &run->reader;
     while (!cluster_is_whole(&run->cluster, side->map))
         fiber_sleep(50 * NS_PER_MS);
+    if (!side->file) {
+        fiber_sleep(40 * NS_PER_S); /* the client lets go of closed files */
+        CHECK(client_open(side->client, &root, run->ino, &run->reader.file));
+    }
     (void)client_file_error(side->file); /* the next write would tell, too */
     CHECK(put(side->file, FAR + PIECE));
     EXPECT(get(side->file, FAR - PIECE / 3, 0) == PIECE);
@@ -274,7 +308,7 @@ static void gap_fiber(void *arg)
 /* The program must not be told that it may go on: what it writes next would be lost. */
 static void play_outage(struct run *run)
 {
-    const bool writes = run->fault == WRITE_FAILS;
+    const bool writes = run->fault >= WRITE_FAILS;
     RUN_ON(run->reader.host, make_fiber);
     if (writes)
         RUN_ON(run->reader.host, cut_fiber);
@@ -285,7 +319,18 @@ static void play_outage(struct run *run)
                             client_inode_object(run->reader.file->inode, 0), FAR / OBJECT_BYTES);
     for (uint32_t i = 0; i < COPIES; i++)
         cluster_crash(&run->cluster, cluster_index_of(&run->cluster, far.members[i].node));
-    RUN_ON(run->reader.host, writes ? write_in_vain_fiber : in_vain_fiber);
+    if (run->fault == WRITER_IS_CUT_OFF) {
+        run->done = false;
+        reactor_spawn(sim_node_reactor(run->reader.host), "write", write_through_fiber, run);
+        sim_run_for(run->cluster.sim, 300 * NS_PER_MS);
+        cluster_cut_off(&run->cluster, run->reader.host, true);
+        EXPECT(cluster_run_until_set(run->cluster.sim, &run->done, 1000 * NS_PER_S));
+        cluster_cut_off(&run->cluster, run->reader.host, false);
+    } else {
+        RUN_ON(run->reader.host, run->fault == ROOM_FOLLOWS ? write_through_fiber
+                                 : writes                   ? write_in_vain_fiber
+                                                            : in_vain_fiber);
+    }
     for (uint32_t i = 0; i < COPIES; i++)
         cluster_restart(&run->cluster, cluster_index_of(&run->cluster, far.members[i].node));
     RUN_ON(run->reader.host, writes ? gap_fiber : again_fiber);
