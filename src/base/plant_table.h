@@ -237,7 +237,7 @@ X(CLIENT_UNSURE_UNTOLD, "unfinished", 2, "bytes of a write without an answer sho
 X(CLIENT_READS_KEPT, "accessed", 1, "a lease ends before the server has the time of a read")
 X(CLIENT_DENIED_CREATE_STANDS, "running", 4, "a slow open with O_CREAT gets a file that runs")
 X(CLIENT_DENIED_OPEN_STANDS, "running", 4, "a slow open for writing gets a file that runs")
-X(CLIENT_CUT_UNASKED, "trim", 4, "a write does not notice that the file was truncated meanwhile")
+X(CLIENT_CUT_UNASKED, "trim", 24, "a write does not notice that the file was truncated meanwhile")
 X(CLIENT_PUNCH_OLD, "client", 1, "a hole ends where the file ended for this mount")
 X(CLIENT_SIZE_FIRST, "client", 1, "a file is longer before its bytes are there")
 X(CLIENT_SHARD_OWN_LOST, "sim-split", 1, "the times of a split directory lack an own change")

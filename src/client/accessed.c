@@ -243,6 +243,12 @@ void client_access_recalled(struct client *client, uint64_t ino, bool changes)
     known_recalled(client, ino, 0); /* an answer of this moment may lack it */
 }
 
+struct file_time client_access_time(struct client *client, uint64_t ino)
+{
+    const struct client_access *row = row_of(client, ino);
+    return row->ino == ino ? row->atime : (struct file_time){0};
+}
+
 void client_access_forget(struct client *client, uint64_t ino)
 {
     struct client_access *row = row_of(client, ino);

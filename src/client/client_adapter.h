@@ -102,6 +102,8 @@ void client_file_quiet(struct client_file *file);
  * so when a program may have read them: client_read is not called for these. */
 bool client_read_counts(const struct client_file *file);
 may_yield void client_read_elsewhere(struct client_file *file);
+/* The time of a recent read of the inode that has counted; or 0. Each such read changes it. */
+struct file_time client_access_time(struct client *client, uint64_t ino);
 /* Add to attributes what this client knows better: newer ones, and its own writes and reads. */
 void client_show(struct client *client, struct wire_attr *attr);
 /* Has another file of its inode been opened here for that use? */

@@ -3,12 +3,12 @@
  * sends no request for that (meta/accessed.c).
  * Method: one client reads a file, a directory or a link, in each state of its leases. Another one
  * looks right afterwards, in each way. It has looked before, too, or has not. Then both read at
- * once, and then one of them dies. Virtual time; arguments: seeds. */
+ * once, one of them dies, and directories are split. Virtual time; arguments: seeds. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 
-#include "client/client_dir.h"
+#include "client/client_internal.h"
 #include "cluster.h"
 #include "env/gather.h"
 
@@ -25,6 +25,7 @@ struct run {
     uint64_t ino;
     struct client_file *files[2]; /* of the reader and the other one, or NULL */
     uint32_t count;
+    bool splits; /* each directory with a name does */
     char name[16];
     bool done;
     const char *failed;
@@ -86,6 +87,16 @@ static may_yield void make(struct run *run, enum kind kind)
     else
         CHECK(client_create(run->reader, &root, &run->place, 0644, true, &run->files[0]));
     run->ino = run->files[0] ? client_file_ino(run->files[0]) : attr.ino;
+    if (run->splits) {
+        for (uint32_t i = 1; i <= 4; i++) {
+            const struct client_place below = {run->ino, {"name", i}};
+            CHECK(client_mknod(run->other, &root, &below, S_IFIFO | 0644, 0, &attr));
+        }
+        fiber_sleep(IDLE_NS);
+        CHECK(client_getattr_plain(run->reader, &(struct client_cred){.passes = true}, run->ino,
+                                   &attr));
+        EXPECT(attr.flags & ATTR_SPLIT);
+    }
     if (run->files[0])
         CHECK(write_bytes(run->files[0], kind == SMALL ? 1 : LARGE_BYTES));
     if (kind == WRITTEN || kind == WRITTEN_CLOSED || kind == DELEGATED)
@@ -163,7 +174,7 @@ static may_yield void scene(struct run *run, enum kind kind, enum look look, boo
         CHECK(client_open(run->other, &holds, run->ino, &run->files[1]));
     const uint64_t before = calls_of(run->reader);
     read_it(run, kind);
-    if (!watched && (kind == SMALL || kind >= DIRECTORY))
+    if (!watched && !run->splits && (kind == SMALL || kind >= DIRECTORY))
         EXPECT(calls_of(run->reader) == before + 1);
     const struct wire_attr seen = look_at(run, look);
     CHECK(client_getattr(run->reader, &root, run->ino, &own));
@@ -255,6 +266,15 @@ static void scenes_fiber(void *arg)
     run->done = true;
 }
 
+static void split_fiber(void *arg)
+{
+    struct run *run = arg;
+    run->splits = true;
+    for (uint32_t i = 0; i < 2 * LOOKS && !run->failed; i++)
+        scene(run, DIRECTORY, i / 2, i % 2);
+    run->done = true;
+}
+
 static void make_fiber(void *arg)
 {
     struct run *run = arg;
@@ -296,6 +316,9 @@ static bool run_seed(uint64_t seed, bool asked)
     RUN_ON(dying, dying_fiber);
     sim_node_crash(dying);
     RUN_ON(host, survivor_fiber);
+    static const struct split_rules always = {.large = 1, .hot = UINT32_MAX, .batch = 4};
+    cluster_set_split_rules(&run->cluster, &always);
+    RUN_ON(host, split_fiber);
     const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
     free(run);
     return passed;

@@ -1,16 +1,22 @@
 # SPDX-License-Identifier: MIT
-"""What an inode says of itself, on the mount that changes it and on another one."""
+"""What an inode says of itself, on the mount that changes it and on another one.
+
+usage: inodes.py [SECONDS]
+"""
+import concurrent.futures
 import contextlib
 import errno
 import os
+import random
 import shutil
 import stat
+import sys
 import tempfile
 import time
 
 import cluster
 from calls import handle_of, open_handle
-from cluster import CLAUDEFS, Cluster, Failure, check, run, wait_for
+from cluster import CLAUDEFS, Cluster, Failure, check, note, run, wait_for
 
 DAY_NS = 86400 * 10 ** 9
 
@@ -23,7 +29,7 @@ def put(path, content=b"bytes"):
 def get(path, flags=0):
     fd = os.open(path, os.O_RDONLY | flags)
     try:
-        return os.read(fd, 1 << 20)
+        return os.read(fd, 1 << 22)
     finally:
         os.close(fd)
 
@@ -85,6 +91,18 @@ def accesses(one, two):
         check(was_read(here), "the mount that has set the time sees that read")
 
 
+def from_pages(one):
+    """The kernel has all pages of a large file, and its attributes. It sends no READ."""
+    path = os.path.join(one, "paged")
+    put(path, bytes(2000000))
+    time.sleep(2.5)  # no directory is delegated, and leases are given
+    for _ in range(3):
+        get(path, os.O_NOATIME)
+    check(not was_read(path), "nobody has read it")
+    get(path)
+    check(was_read(path), "a read from the kernel's pages")
+
+
 def listings(one, two):
     """Directories and symbolic links are read, too."""
     here, there = os.path.join(one, "directory"), os.path.join(two, "directory")
@@ -94,6 +112,58 @@ def listings(one, two):
     check(os.listdir(here) == ["link"] and os.readlink(f"{here}/link") == "target", "they are there")
     check(was_read(here) and was_read(f"{here}/link"), "the mount that has read them knows it")
     check(was_read(there) and was_read(f"{there}/link"), "so does the other one")
+
+
+def follow(mounts, name, until):
+    """Each call goes through any mount. Only this thread changes or reads the inode. Returns the number of checks."""
+    def path():
+        return f"{random.choice(mounts)}/crowd/{name}"
+
+    def fill(where):
+        put(f"{where}/new")
+        os.unlink(f"{where}/new")
+
+    def write(where):
+        put(where, bytes(random.choice([5, 50000])))
+
+    def relink(where):
+        os.symlink("x", f"{where}.new".replace("/crowd/", "/"))
+        os.rename(f"{where}.new".replace("/crowd/", "/"), where)
+
+    def own(where):
+        os.chown(where, 0, 0)
+
+    make, read, *changes = {"f": (put, get, write, own), "d": (os.mkdir, os.listdir, fill, own),
+                            "l": (relink, os.readlink, relink, relink)}[name[0]]  # a kernel keeps a link's target over a chown
+    make(path())
+    steps, first = [], None  # the time of the first read since the last change; 0: nobody has seen it yet
+    while time.monotonic() < until:
+        call, where = random.choice([read, read, None, *changes]), path()
+        steps.append((call and call.__name__, where))
+        if call:
+            call(where)
+            first = (first or 0) if call is read else None
+        time.sleep(random.choice([0] * 6 + [0.005, 0.03]) if random.random() > 0.002 else 2.5)
+        where = path()
+        shown = os.stat(where, follow_symlinks=False)
+        is_read = shown.st_atime_ns > max(shown.st_mtime_ns, shown.st_ctime_ns)
+        check(is_read == (first is not None) and first in (None, 0, shown.st_atime_ns),
+              f"{where} has {shown.st_atime_ns} after {steps[-5:]}; its last change was at {shown.st_ctime_ns}, its first read at {first}")
+        first = shown.st_atime_ns if is_read else None
+    return len(steps)
+
+
+def crowd(one, two):
+    """Times are exact while another program lists the directory, and looks at all inodes now and then."""
+    os.mkdir(f"{one}/crowd")
+    until = time.monotonic() + (float(sys.argv[1]) if sys.argv[1:] else 3)
+    with concurrent.futures.ThreadPoolExecutor(6) as pool:
+        threads = [pool.submit(follow, (one, two), kind + number, until) for kind in "fdl" for number in "12"]
+        while time.monotonic() < until:
+            for entry in os.scandir(f"{random.choice((one, two))}/crowd"):
+                entry.stat(follow_symlinks=False)
+            time.sleep(random.choice([0, 0.01, 0.5]))
+        note(f"{sum(thread.result() for thread in threads)} times of access")
 
 
 def quiet(demo, one):
@@ -223,7 +293,9 @@ def test():
     demo = Cluster(size="1G")
     with demo.second_mount() as other:
         accesses(demo.mnt, other)
+        from_pages(demo.mnt)
         listings(demo.mnt, other)
+        crowd(demo.mnt, other)
         quiet(demo, demo.mnt)
         counts(demo.mnt, other)
         removed(demo.mnt, other)

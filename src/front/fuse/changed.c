@@ -10,6 +10,9 @@
  * was given attributes since the last one: he has taken his. So one program alone pays for it once
  * in a directory.
  *
+ * So it is after a read that moves the time of access (fuse_invalidate_atime). But most files are
+ * read only once, so only answers of the last ANSWER_LATE_NS count as under way.
+ *
  * Invariants.
  * C1. An answer from before the answer to a change has been taken, or is dropped, or is valid
  *     for no time.
@@ -47,6 +50,29 @@ void fuse_changed(struct fuse_request *request, uint64_t ino)
         fuse_forget_attr(request, ino); /* C1 */
 }
 
+static struct fuse_given *given_of(const struct fuse_request *request, uint64_t ino)
+{
+    return &request->front->given[hash_u64(ino) % FUSE_NAMED];
+}
+
+static bool is_for_others(const struct fuse_given *given, uint32_t thread)
+{
+    return env_now_ns() < given->ns + ANSWER_LATE_NS && (thread == 0 || given->thread != thread);
+}
+
+/* Linux itself does nothing at an OPEN, or to the directory of a stand-in. */
+void fuse_was_read(struct fuse_request *request, struct file_time before)
+{
+    const uint64_t ino = request->head.nodeid;
+    struct fuse_given *given = given_of(request, ino);
+    if (client_access_time(request->front->client, ino).ns == before.ns)
+        return;
+    given->read_ns = env_now_ns(); /* C2 */
+    if (request->head.opcode == FUSE_OPEN || request->node != ino ||
+        is_for_others(given, request->head.pid))
+        fuse_forget_attr(request, ino); /* C1 */
+}
+
 void fuse_name_changed(struct fuse_request *request, uint64_t node,
                        const struct client_place *place)
 {
@@ -62,13 +88,18 @@ void fuse_name_changed(struct fuse_request *request, uint64_t node,
 uint64_t fuse_keep_attr_ns(const struct fuse_request *request, const struct wire_attr *attr)
 {
     struct fuse_changed *row = row_of(request, attr->ino);
+    struct fuse_given *given = given_of(request, attr->ino);
     const uint32_t thread = request->head.pid; /* 0 in another namespace of processes */
     if (request->node != request->head.nodeid && attr->ino == request->head.nodeid)
         return 0; /* D1 in inodes.c */
-    if (row->ns >= request->begun_ns && row->ino != 0)
+    if ((row->ns >= request->begun_ns && row->ino != 0) || given->read_ns > request->begun_ns)
         return 0; /* C2 */
     const uint64_t keep_ns = client_keep_attr_ns(request->front->client, attr, request->begun_ns);
     if (row->ino == attr->ino && keep_ns > 0)
         row->thread = thread != 0 && (row->thread == 0 || row->thread == thread) ? thread : SEVERAL;
+    if (keep_ns > 0) {
+        given->thread = is_for_others(given, thread) ? SEVERAL : thread;
+        given->ns = env_now_ns();
+    }
     return keep_ns;
 }

@@ -18,10 +18,19 @@ struct fuse_changed {
     bool dropped;    /* the kernel was told to drop answers about it since */
 };
 
+/* Of all inodes with one hash. */
+struct fuse_given {
+    uint64_t ns;      /* when attributes were given last that the kernel may keep, */
+    uint32_t thread;  /* and to whom within ANSWER_LATE_NS before; UINT32_MAX: several */
+    uint64_t read_ns; /* when a read has last moved a time of access */
+};
+
 /* The kernel is about to drop all answers about the inode that are under way. */
 void fuse_answers_dropped(struct fuse_front *front, uint64_t ino);
 /* Before the answer to a rename of this inode, or to a change of its extended attributes. */
 may_yield void fuse_changed(struct fuse_request *request, uint64_t ino);
+/* Before the answer to a read of the request's inode. before: client_access_time when it began. */
+may_yield void fuse_was_read(struct fuse_request *request, struct file_time before);
 /* Before the answer to a change of this name. node: by which the kernel has named the directory. */
 may_yield void fuse_name_changed(struct fuse_request *request, uint64_t node,
                                  const struct client_place *place);

@@ -108,7 +108,8 @@ struct fuse_front {
     struct fuse_size sizes[FUSE_NAMED];      /* by inode */
     struct fuse_late lates[FUSE_WAITED];     /* by inode */
     struct fuse_changed changed[FUSE_NAMED]; /* by inode */
-    struct fuse_latch latches[FUSE_WAITED];  /* by inode */
+    struct fuse_given given[FUSE_NAMED];
+    struct fuse_latch latches[FUSE_WAITED]; /* by inode */
     struct list latch_waiters;
     struct fiber_mutex append_turns[FUSE_WAITED]; /* by inode */
     struct fuse_waited waited_threads[FUSE_WAITED];

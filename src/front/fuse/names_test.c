@@ -65,15 +65,20 @@ static int serve(uint32_t opcode, uint64_t node, struct slice fixed, const char 
     return test.error;
 }
 
-static void start(void)
+static void start_as(const struct client_options *wanted)
 {
     const struct fuse_keep_fds fds = {.memory = memfd_create("names-test", 0), .keeper = -1};
     struct fuse_options mount = {.mountpoint = "/mnt"};
     memset(&test, 0, sizeof test);
     test.device = (struct fuse_device){.writev = test_writev, .notify = test_writev};
     CHECK(fuse_keep_open(&fds, &mount.keep) == 0);
-    fuse_front_init(&test.front, fake_client(&(struct client_options){0}), &mount);
+    fuse_front_init(&test.front, fake_client(wanted), &mount);
     test.front.devices[0] = &test.device;
+}
+
+static void start(void)
+{
+    start_as(&(struct client_options){0});
 }
 
 static struct client_place place_of(uint64_t dir, const char *name)
@@ -494,6 +499,20 @@ static void kept_stand_ins_body(void)
 }
 
 /* The link is removed after the daemon that knew its target has died. */
+/* A read moves the time of access. Another thread may still be about to take the old one. */
+static void read_link_body(void)
+{
+    start_as(&options); /* fake servers give no leases */
+    for (uint32_t looker = 0; looker < 2; looker++) {
+        test.thread = looker;
+        CHECK(serve(FUSE_SYMLINK, 1, slice_of(looker ? "b" : "a", 2), "target") == 0);
+        const uint64_t link = test.reply.entry.nodeid;
+        test.thread = 0;
+        CHECK(serve(FUSE_READLINK, link, slice_of("", 0), NULL) == 0);
+        CHECK((test.forgotten == link) == looker);
+    }
+}
+
 static void kept_targets_body(void)
 {
     static const uint32_t lengths[] = {1, META_NAME_MAX, META_NAME_MAX + 1, META_SYMLINK_MAX};
@@ -652,6 +671,7 @@ static void next_daemons(void **state)
     fake_play(21, unkept_inodes_body);
     fake_play(21, kept_stand_ins_body);
     fake_play(21, kept_targets_body);
+    fake_play(21, read_link_body);
 }
 
 int main(void)

@@ -176,7 +176,9 @@ static may_yield int list(struct fuse_request *request, bool plus)
     struct buf *buf = buf_new(room);
     struct listing listing = {.request = request, .plus = plus};
     writer_init(&listing.writer, buf->data, room);
+    const struct file_time before = client_access_time(front->client, request->head.nodeid);
     result = listing_fill(&listing, in.offset, &rest.page);
+    fuse_was_read(request, before);
     uint32_t bytes = (uint32_t)writer_bytes(&listing.writer);
     if (result == 0 && bytes == 0 && listing.full)
         result = -EINVAL; /* not even one entry fits */

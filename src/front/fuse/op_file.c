@@ -219,8 +219,12 @@ int fuse_op_open(struct fuse_request *request)
     fuse_keep_file(request, &out);
     if ((in.flags & O_ACCMODE) == O_RDWR)
         fuse_latch_await(request); /* Z2 in latch.c */
-    if ((in.flags & O_ACCMODE) == O_RDONLY && (out.open_flags & FOPEN_KEEP_CACHE) && is_large(file))
+    if ((in.flags & O_ACCMODE) == O_RDONLY && (out.open_flags & FOPEN_KEEP_CACHE) &&
+        is_large(file)) {
+        const struct file_time before = client_access_time(request->front->client, attr.ino);
         client_read_elsewhere(file);
+        fuse_was_read(request, before);
+    }
     result = fuse_reply(request, &out, sizeof out);
     return result < 0 ? open_undo(request, out.fh, result) : 0;
 }
@@ -388,8 +392,11 @@ int fuse_op_read(struct fuse_request *request)
         fuse_passage_end(request->front, &passage);
         return result;
     }
+    const struct file_time before =
+        client_access_time(request->front->client, request->head.nodeid);
     result = read_fresh(file, &in, pages, &data);
     if (result == 0) {
+        fuse_was_read(request, before);
         if (data.bytes < in.size)
             fuse_note_short(request->front, file, in.offset + data.bytes);
         fuse_tail_read(request, &in);

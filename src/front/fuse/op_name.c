@@ -89,8 +89,11 @@ int fuse_op_readlink(struct fuse_request *request)
 {
     char target[META_SYMLINK_MAX + 1];
     uint32_t bytes;
+    const struct file_time before =
+        client_access_time(request->front->client, request->head.nodeid);
     int result = client_readlink(request->front->client, &request->cred, request->head.nodeid,
                                  target, &bytes);
+    fuse_was_read(request, before);
     const struct fuse_inode *row = fuse_inode_find(request->front, request->node);
     if (result == 0 && row)
         fuse_link_note(request->front, &row->attr, slice_of(target, bytes));
