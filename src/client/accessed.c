@@ -96,6 +96,11 @@ bool client_accesses_send(struct client *client)
     return true;
 }
 
+void client_ignore_reads(struct client *client)
+{
+    client->accesses.unwanted = true;
+}
+
 uint32_t client_access_flag(const struct client *client)
 {
     return client->options.noatime ? 0 : META_ACCESSES;

@@ -25,6 +25,7 @@ struct client_accesses {
     struct client_access rows[CLIENT_ACCESSES]; /* by inode */
     struct list unsent;                         /* in the order of due_ns */
     struct timer timer;
+    bool unwanted; /* client_ignore_reads */
 };
 
 void client_accesses_init(struct client *client);

@@ -25,6 +25,8 @@ uint64_t client_keep_max_ns(const struct client *client);
 typedef may_yield void (*client_forget_fn)(void *context, uint64_t ino, struct slice name,
                                            bool pages);
 void client_on_forget(struct client *client, client_forget_fn fn, void *context);
+/* That function is not called if another client has only read the inode. */
+void client_ignore_reads(struct client *client);
 /* Would client_cred.echoes save questions about this inode now? */
 bool client_has_echo(const struct client *client, uint64_t ino);
 /* Call when the adapter gets these attributes, asked for at asked_ns. True: they are the same as

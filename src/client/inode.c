@@ -261,7 +261,8 @@ void client_serve_recall(void *context, struct rpc_request *request)
         result = held_recall(inode, req);
         client_inode_put(inode);
     }
-    if ((req->flags & RECALL_LEASE) && client->forget)
+    if ((req->flags & RECALL_LEASE) && client->forget &&
+        !((req->flags & RECALL_READS) && client->accesses.unwanted))
         client->forget(client->forget_context, req->ino, request->tail, false);
     if (result == 0)
         client_access_recalled(client, req->ino,

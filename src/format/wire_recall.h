@@ -20,7 +20,8 @@ enum wire_recall_flags {
     /* Questions: -ETXTBSY if a program of yours still runs the file; or has it open for writing. */
     RECALL_IF_RUNS = 32,
     RECALL_IF_WRITES = 64,
-    RECALL_READS = 128, /* the inode is not unwatched any more: send its time of access */
+    /* The inode is not unwatched any more. With RECALL_LEASE: only its time of access changes. */
+    RECALL_READS = 128,
 };
 /* RECALL: do so, then answer. Tail: a name in the directory ino, or nothing. */
 struct wire_recall_req {

@@ -21,7 +21,8 @@
  * U3. A read that waits recalls leases without a rest (lease.c). Else a library that a thousand
  *     machines load would be without leases for seconds, once a day. It only keeps new leases out
  *     until it has ended, and other readers of the inode wait for it.
- * U4. The change number stays. Caches of bytes, snapshots and the other site ignore reads.
+ * U4. The change number stays. Caches of bytes, snapshots, the other site and delegations of NFS
+ *     ignore reads. So who is told of one keeps his lease for other changes.
  * U5. A time that a program has set stands against reads that came before.
  *
  * Crash cases. A new primary does not know what was unwatched. It gets those times a moment late.
@@ -98,7 +99,8 @@ static bool moves_time(const struct disk_inode *row, const struct wire_release *
 /* U4 */
 static may_yield int set_time(struct meta_txn *txn, struct txn_inode *inode, struct file_time atime)
 {
-    const struct lease_item item = {.ino = inode->ino, .change = inode->row.change};
+    const struct lease_item item = {
+        .ino = inode->ino, .is_read = true, .change = inode->row.change};
     struct meta_key key;
     inode->row.atime = atime;
     key_of_ino(&key, inode->group, META_TABLE_INODE, inode->ino);
@@ -126,7 +128,6 @@ static may_yield int attempt(struct meta_op *op, const struct wire_release *read
         op->seen_seq = txn.seen_seq;
     }
     txn_end(&txn);
-    txn.change.restless = true; /* U3 */
     const int recalled = result == -ERR_LEASED ? recall_leases(op->mg, &txn.change, false) : 0;
     return recalled < 0 ? recalled : result;
 }

@@ -295,7 +295,7 @@ void lease_drop(struct leases *leases, uint64_t ino, uint64_t session)
 
 static uint64_t item_hash(const struct lease_item *item)
 {
-    return item->name.bytes ? name_key(item) : hash_u64(item->ino);
+    return item->name.bytes ? name_key(item) : hash_u64(item->ino) + item->is_read;
 }
 
 static uint64_t told_ns(const struct lease_told *told, uint64_t session)

@@ -15,6 +15,7 @@ struct lease_item {
     uint64_t ino;
     struct slice name; /* empty: the attributes */
     bool data;         /* the file's bytes or size, too */
+    bool is_read;      /* only the time of access: holders are told again of a real change */
     uint64_t change;   /* its change number before that; 0: not known */
 };
 
@@ -26,7 +27,6 @@ struct lease_change {
     /* The change has begun to show, and who was granted something since is told after it. */
     bool shows;
     bool is_alone; /* nobody else can have a lease on any item: none is noted */
-    bool restless; /* its caller keeps new leases out by himself: the inodes do not rest */
     uint32_t count;
     struct lease_item items[LEASE_ITEMS_MAX];
 };

@@ -194,7 +194,8 @@ static may_yield void recall_item(struct meta_group *mg, const struct lease_item
     const struct wire_recall_req what = {
         .ino = item->ino,
         .change = item->change,
-        .flags = RECALL_LEASE | (item->data ? RECALL_PAGES : 0),
+        .flags =
+            RECALL_LEASE | (item->data ? RECALL_PAGES : 0) | (item->is_read ? RECALL_READS : 0),
     };
     struct recalls recalls = {0};
     uint64_t began_ns = env_now_ns(), until_ns = 0;
@@ -215,8 +216,10 @@ static may_yield void recall_all(struct meta_group *mg, const struct lease_chang
 {
     struct leases *leases = &mg->service->leases;
     uint64_t began_ns = env_now_ns();
-    for (uint32_t i = 0; i < change->count && !change->restless; i++)
-        lease_rest(leases, change->items[i].ino, began_ns);
+    for (uint32_t i = 0; i < change->count; i++) {
+        if (!change->items[i].is_read) /* U3 of accessed.c */
+            lease_rest(leases, change->items[i].ino, began_ns);
+    }
     for (uint32_t i = 0; i < change->count; i++)
         recall_item(mg, &change->items[i], change->session);
     if (strangers_left(mg, change->session))

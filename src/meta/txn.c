@@ -99,7 +99,7 @@ void txn_begin(struct meta_txn *txn, struct meta_group *mg, uint64_t session, ui
     txn->told.dir = 0;
     txn->change.session = session;
     txn->change.written = 0;
-    txn->change.shows = txn->change.restless = false;
+    txn->change.shows = false;
     txn->change.count = 0;
     txn->unlocked_ino = 0;
     txn->named_ino = 0;
