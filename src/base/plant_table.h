@@ -234,6 +234,7 @@ X(CLIENT_RECALL_LATE, "lease", 8, "an answer grants a lease though a recall has 
 X(CLIENT_INLINE_STALE, "client", 1, "cached bytes of a small file survive its change")
 X(CLIENT_SNAPSHOT_UNFLUSHED, "snapshot", 8, "what mounts keep back is not in a snapshot")
 X(CLIENT_UNSURE_UNTOLD, "unfinished", 2, "bytes of a write without an answer show in a gap")
+X(CLIENT_CLOSE_UNAWAITED, "locks", 1, "a lock is refused though its holder has closed the file")
 X(CLIENT_READS_KEPT, "accessed", 1, "a lease ends before the server has the time of a read")
 X(CLIENT_DENIED_CREATE_STANDS, "running", 4, "a slow open with O_CREAT gets a file that runs")
 X(CLIENT_DENIED_OPEN_STANDS, "running", 4, "a slow open for writing gets a file that runs")

@@ -160,6 +160,8 @@ void client_serve_lock_call(void *context, struct rpc_request *request)
     int result = 0;
     if (req->flags & LOCK_CALL_TRY)
         result = try_again(context, req);
+    if (req->flags & LOCK_CALL_CLOSED)
+        result = client_serve_closed(context, req);
     if (req->flags & LOCK_CALL_CHASE)
         go_on(context, req->owner, &reply.chase);
     rpc_reply(request, result, result < 0 ? NULL : &reply, (struct slice){0},

@@ -25,8 +25,9 @@ struct client_locker {
     struct fiber_mutex asking; /* one request at a time, so that row says what the server has */
     const struct client_patience *asker; /* of the LOCK that is under way; or NULL */
     uint64_t round;                      /* of the last check */
-    bool orphan;  /* an earlier process has closed the file by which he asked */
-    bool revived; /* a cold start may have brought back what he had given back */
+    uint64_t closed_ns; /* when a descriptor of the file by which he asked was closed; or 0 */
+    bool orphan;        /* an earlier process has closed the file by which he asked */
+    bool revived;       /* a cold start may have brought back what he had given back */
 };
 
 struct client_lock_wait {
@@ -43,10 +44,9 @@ struct client_lock_wait {
 
 struct client_locks {
     struct htable lockers;
-    struct htable owners;  /* the same lockers: a file may have thousands */
-    uint32_t ending_count; /* of them, whose row says ending */
-    uint32_t free;         /* a row in client_kept.lockers: index + 1, or 0 */
-    struct list waits;     /* by number */
+    struct htable owners; /* the same lockers: a file may have thousands */
+    uint32_t free;        /* a row in client_kept.lockers: index + 1, or 0 */
+    struct list waits;    /* by number */
     uint64_t wait_numbers;
     uint64_t locker_numbers;
     uint64_t rounds;
@@ -99,6 +99,11 @@ may_yield void client_locks_check(struct client *client, uint64_t ino);
 may_yield void client_locks_close(struct client_file *file);
 /* Does the wait close a circle (deadlock.c)? */
 may_yield must_check bool client_is_deadlock(struct client_lock_wait *wait);
+/* A lock stands against this request. True: its holders have closed their files, so ask again
+ * (closing.c). */
+may_yield bool client_holders_close(struct client *client, const struct wire_meta_req *refused);
+/* Answer LOCK_CALL_CLOSED. */
+may_yield int client_serve_closed(struct client *client, const struct wire_lock_call_req *req);
 /* Serve a server's LOCK_CALL (deadlock.c). */
 may_yield void client_serve_lock_call(void *context, struct rpc_request *request);
 

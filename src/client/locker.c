@@ -154,7 +154,6 @@ static struct client_locker *locker_add(struct client *client, struct kept_locke
     fiber_mutex_init(&locker->asking);
     htable_insert(&client->locks.lockers, &locker->node, hash_u64(locker->ino));
     htable_insert(&client->locks.owners, &locker->owner_node, owner_hash(row->ino, row->owner));
-    client->locks.ending_count += row->ending != 0;
     return locker;
 }
 
@@ -204,7 +203,6 @@ void locker_empty(struct client_locker *locker)
     publish(&row->now, !row->now);
     publish(&row->call.state, KEPT_NONE);
     publish(&row->lost, 0);
-    locker->client->locks.ending_count -= row->ending != 0;
     publish(&row->ending, 0);
 }
 

@@ -40,6 +40,8 @@
 #define UNLOCK_AGAIN_NS NS_PER_S
 #define CHECK_NS        NS_PER_S
 
+enum { CLOSE_TRIES = 4 }; /* others may take the lock and close it again, for ever */
+
 static const struct range_lock everything = {.last = RANGE_LAST_MAX};
 
 void client_patience_init(struct client_patience *patience)
@@ -183,35 +185,16 @@ static may_yield void publish(struct client *client, uint64_t ino)
                   (unsigned long long)ino, error_name(result));
 }
 
-static bool any_ending(const struct client *client, uint64_t ino)
-{
-    struct htable_node *node;
-    if (client->locks.ending_count == 0)
-        return false;
-    for (node = htable_first(&client->locks.lockers, hash_u64(ino)); node;
-         node = htable_next(node)) {
-        const struct client_locker *locker = container_of(node, struct client_locker, node);
-        if (locker->ino == ino && locker->row->ending)
-            return true;
-    }
-    return false;
-}
-
-/* Without waiting for others. But a program may have closed the file here before, and the kernel
- * has not waited until its lock was given back. */
+/* Without waiting for others, but for those who have closed the file (closing.c). */
 static may_yield int try_once(struct client_locker *locker, const struct range_lock *range,
                               uint32_t flags)
 {
-    struct client *client = locker->client;
-    uint64_t deadline_ns = client_deadline_ns(client, env_now_ns());
+    const struct wire_meta_req req = request_of(locker, RPC_LOCK, range).req;
     int result = ask(locker, range, flags);
-    if (result != -EAGAIN || !any_ending(client, locker->ino))
-        return result;
-    while (any_ending(client, locker->ino)) {
-        if (waitq_wait(&client->locks.ended, deadline_ns) < 0)
-            return result;
-    }
-    return ask(locker, range, flags);
+    for (uint32_t i = 0;
+         i < CLOSE_TRIES && result == -EAGAIN && client_holders_close(locker->client, &req); i++)
+        result = ask(locker, range, flags);
+    return result;
 }
 
 /* ---- locking ------------------------------------------------------------------------------ */
@@ -293,7 +276,15 @@ int client_getlock(struct client_file *file, struct client_lock *lock)
     const struct client_locker self = {
         .ino = file->inode->ino, .owner = lock->owner, .flock = lock->flock, .lasts = lock->lasts};
     struct meta_call meta = request_of(&self, RPC_GETLOCK, &lock->range);
+    const struct wire_meta_req req = meta.req;
     int result = meta_call(client, NULL, &meta);
+    for (uint32_t i = 0; i < CLOSE_TRIES && result == 0 && meta.tail.bytes > 0 &&
+                         client_holders_close(client, &req);
+         i++) {
+        meta_call_fini(&meta);
+        meta = request_of(&self, RPC_GETLOCK, &lock->range);
+        result = meta_call(client, NULL, &meta);
+    }
     if (result == 0 && meta.tail.bytes != 0 && meta.tail.bytes != sizeof found)
         result = -ERR_CORRUPT_WIRE;
     if (result == 0 && meta.tail.bytes > 0) {
@@ -342,7 +333,6 @@ static may_yield void end_fiber(void *arg)
 
 static void end(struct client_locker *locker)
 {
-    locker->client->locks.ending_count += !locker->row->ending;
     locker->row->ending = 1;
     locker->refs++;
     fiber_spawn("client-unlock", end_fiber, locker);

@@ -276,6 +276,23 @@ static may_yield void ask_holder(struct meta_op *op, const struct range_owner *h
     rpc_call_fini(&call);
 }
 
+/* Theory in client/closing.c. A silent holder stays. */
+static may_yield uint32_t ask_closed(struct meta_op *op, const struct range_owner *holder)
+{
+    const struct wire_lock_call_req req = {
+        .ino = op->req->ino,
+        .owner = holder->id,
+        .flags = LOCK_CALL_CLOSED | (holder->flock ? LOCK_CALL_FLOCK : 0),
+    };
+    struct rpc_call call = {
+        .type = RPC_LOCK_CALL, .body = &req, .deadline_ns = env_now_ns() + LOCK_CLOSED_NS};
+    if (holder->lasts)
+        return HOLDERS_STAY; /* NFS clients wait for their closes */
+    const int result = rpc_call_session(op->service->rpc, holder->session, &call);
+    rpc_call_fini(&call);
+    return result == -ENOENT ? HOLDERS_GONE : result == -ERR_BUSY ? HOLDERS_LEAVE : HOLDERS_STAY;
+}
+
 may_yield int op_lock_chase(struct meta_op *op)
 {
     struct wire_chase chase;
@@ -286,6 +303,11 @@ may_yield int op_lock_chase(struct meta_op *op)
     int result = look_up(op, &op->seen_seq, &look);
     if (result < 0)
         return result;
+    const bool of_closes = op->req->valid == LOCK_CALL_CLOSED;
+    if (of_closes)
+        chase = (struct wire_chase){.found = HOLDERS_GONE};
+    for (uint32_t i = 0; i < look->blocker_count && chase.found == HOLDERS_GONE && of_closes; i++)
+        chase.found = ask_closed(op, &look->blockers[i]);
     for (uint32_t i = 0; i < look->blocker_count && !chase.found && chase.steps > 0; i++) {
         const struct range_owner *holder = &look->blockers[i];
         chase.steps--;

@@ -185,6 +185,39 @@ static bool released_late(struct run *run)
            run->answer == -EAGAIN && on(run, 0, close_fiber);
 }
 
+static void release_soon_fiber(void *arg)
+{
+    struct run *run = arg;
+    fiber_sleep(10 * NS_PER_MS);
+    CHECK(client_release(run->second));
+}
+
+/* As a kernel tells of a close: at once, and later that it was the last one, if it was. */
+static void closes_fiber(void *arg)
+{
+    struct run *run = arg;
+    const struct client_lock lock = lock_of(2, RANGE_EXCLUSIVE);
+    CHECK(client_open(run->mounts[0], &root, run->ino, &run->second));
+    CHECK(client_lock(run->second, &lock, NULL));
+    client_locks_may_end(run->second);
+    run->done = true;
+}
+
+static void closes_last_fiber(void *arg)
+{
+    struct run *run = arg;
+    client_locks_may_end(run->second);
+    fiber_spawn("release", release_soon_fiber, run);
+    run->done = true;
+}
+
+static bool just_closed(struct run *run)
+{
+    return on(run, 0, closes_fiber) && on(run, 1, lock_fiber) && run->answer == -EAGAIN &&
+           on(run, 0, closes_last_fiber) && on(run, 1, lock_fiber) && run->answer == 0 &&
+           on(run, 1, close_fiber);
+}
+
 /* All servers die when a lock is on disk, and its end is not. The file stays open. */
 static bool unlock_is_lost(struct run *run)
 {
@@ -349,13 +382,10 @@ static bool run_seed(uint64_t seed, bool asked)
     static const struct {
         bool (*fn)(struct run *run);
         const char *name;
-    } parts[] = {{released_late, "a late release"},
-                 {servers_die, "servers die"},
-                 {circles, "circles"},
-                 {all_die, "all servers die"},
-                 {unlock_is_lost, "an unlock is lost"},
-                 {owner_is_away, "the owner is away"},
-                 {no_flush, "no flush"}};
+    } parts[] = {{released_late, "a late release"},    {just_closed, "a file was just closed"},
+                 {servers_die, "servers die"},         {circles, "circles"},
+                 {all_die, "all servers die"},         {unlock_is_lost, "an unlock is lost"},
+                 {owner_is_away, "the owner is away"}, {no_flush, "no flush"}};
     (void)asked;
     struct run *run = calloc(1, sizeof *run);
     struct fsck_counts found;

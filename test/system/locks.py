@@ -525,6 +525,21 @@ def test_exec_writes(demo, other):
     same(cluster.read(f"{other}/written"), b"x" * 4096 + bytes(4096), "the file")
 
 
+def test_next_job(paths, rounds=300):
+    """A job ends with bytes that are not sent yet. The next one gets the lock at its first try, also on another mount."""
+    whole = struct.pack(FLOCK, WRITE, os.SEEK_SET, 0, 0, 0)
+    for number in range(rounds):
+        fds = [os.open(paths[(number + turn) % 2], os.O_WRONLY | os.O_CREAT) for turn in range(2)]
+        lock = (lambda fd: fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)) if number % 3 == 0 else lambda fd: fcntl.fcntl(fd, OFD_SETLK, whole)
+        same(cluster.error_of(lambda: lock(fds[0])), 0, f"the first lock of round {number}")
+        os.write(fds[0], bytes(100000))
+        os.close(fds[0])
+        if number % 3 == 2:
+            same(struct.unpack(FLOCK, fcntl.fcntl(fds[1], OFD_GETLK, whole))[0], FREE, f"F_OFD_GETLK in round {number}")
+        same(cluster.error_of(lambda: lock(fds[1])), 0, f"the second lock of round {number}")
+        os.close(fds[1])
+
+
 def address(demo):
     return demo.status()["nodes"][0]["addr"]
 
@@ -546,6 +561,7 @@ def test():
         test_close(f"{demo.mnt}/close")
         test_exec_closes(demo)
         test_exec_writes(demo, other)
+        test_next_job([f"{top}/job" for top in both])
         test_deadlock(both)
         for place in (0, 100000):  # in the metadata, and in objects
             test_count([f"{top}/count{place}" for top in both], place)
