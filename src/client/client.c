@@ -248,6 +248,10 @@ static may_yield void flush_all_fiber(void *arg)
         if (client_inode_flush(inode) < 0)
             log_warn("client-mtime", "ino=%llx effect=\"modification time not updated\"",
                      (unsigned long long)inode->ino);
+        if (inode->unsure > 0) { /* it would be sent again for ever */
+            inode->unsure = 0;
+            client_inode_told(inode, inode->mtime_lazy);
+        }
         client_inode_put(inode);
     }
     relaxed_settle(flush->client);

@@ -13,7 +13,8 @@
  *
  * Limits. A refusal takes two more round trips. It takes TURNS * TURN_NS for CLOSED_NS after the
  * holder has closed another descriptor of the same open file, and LOCK_CLOSED_NS if his mount is
- * silent. If the file's last use was a mapping, no close tells of it. */
+ * silent. A call waits up to ENDING_NS for a lock that is being given back. If the file's last use
+ * was a mapping, no close tells of it. Nor do we see a RELEASE that waits behind slow reads. */
 #include "client/client_internal.h"
 
 #include <string.h>
@@ -22,6 +23,8 @@
 #include "base/plant.h"
 
 enum { TURNS = 8 }; /* sleeps are counted: a deadline could pass while the process gets no CPU */
+/* If so many more files are closed than opened, the kernel has yet more to tell. */
+enum { BACKLOG = 32, BACKLOG_TURNS = 3 };
 #define TURN_NS   (5 * NS_PER_MS)
 #define CLOSED_NS NS_PER_S
 #define ENDING_NS (10 * NS_PER_S) /* a holder may have much to send before he unlocks */
@@ -37,17 +40,29 @@ void client_locks_may_end(const struct client_file *file)
     }
 }
 
+/* A process that ends closes all its files before the first of them is released, which can take
+ * seconds. So if many are open, an old close is given some turns to show a backlog. */
+static bool may_be_released(const struct client_locker *locker, uint32_t turns)
+{
+    return locker->closed_ns != 0 &&
+           (env_now_ns() < locker->closed_ns + CLOSED_NS ||
+            (turns < BACKLOG_TURNS && locker->client->stats.open_files >= BACKLOG));
+}
+
 int client_serve_closed(struct client *client, const struct wire_lock_call_req *req)
 {
+    const uint32_t files = client->stats.open_files;
     for (uint32_t turns = 0;; turns++) {
-        const struct client_locker *locker =
+        struct client_locker *locker =
             locker_find(client, req->ino, req->owner, req->flags & LOCK_CALL_FLOCK);
         if (!locker || (!locker->row->ending && locker_held(locker)->count == 0))
             return -ENOENT;
-        const bool ends = locker->row->ending;
+        const bool has_backlog = client->stats.open_files + BACKLOG <= files;
+        if (has_backlog)
+            locker->closed_ns = env_now_ns();
         if (turns == TURNS)
-            return ends ? -ERR_BUSY : 0;
-        if (!ends && (locker->closed_ns == 0 || env_now_ns() >= locker->closed_ns + CLOSED_NS))
+            return locker->row->ending || has_backlog ? -EAGAIN : 0;
+        if (!locker->row->ending && !may_be_released(locker, turns))
             return 0;
         const uint64_t until_ns = env_now_ns() + TURN_NS;
         while (locker_find(client, req->ino, req->owner, req->flags & LOCK_CALL_FLOCK) &&
@@ -73,11 +88,14 @@ static may_yield uint32_t ask_holders(struct client *client, const struct wire_m
     return chase.found;
 }
 
-bool client_holders_close(struct client *client, const struct wire_meta_req *refused)
+bool client_holders_close(struct client *client, const struct wire_meta_req *refused,
+                          uint64_t began_ns)
 {
-    const uint64_t end_ns = env_now_ns() + ENDING_NS;
     uint32_t found = PLANT(CLIENT_CLOSE_UNAWAITED) ? HOLDERS_STAY : HOLDERS_LEAVE;
-    while (found == HOLDERS_LEAVE && !client_patience_over(end_ns))
+    while (found == HOLDERS_LEAVE && !client_patience_over(began_ns + ENDING_NS)) {
         found = ask_holders(client, refused);
+        if (found == HOLDERS_LEAVE)
+            fiber_sleep(NS_PER_MS); /* a hostile holder may say so at once */
+    }
     return found == HOLDERS_GONE;
 }

@@ -100,8 +100,9 @@ may_yield void client_locks_close(struct client_file *file);
 /* Does the wait close a circle (deadlock.c)? */
 may_yield must_check bool client_is_deadlock(struct client_lock_wait *wait);
 /* A lock stands against this request. True: its holders have closed their files, so ask again
- * (closing.c). */
-may_yield bool client_holders_close(struct client *client, const struct wire_meta_req *refused);
+ * (closing.c). began_ns: when the caller asked first. */
+may_yield bool client_holders_close(struct client *client, const struct wire_meta_req *refused,
+                                    uint64_t began_ns);
 /* Answer LOCK_CALL_CLOSED. */
 may_yield int client_serve_closed(struct client *client, const struct wire_lock_call_req *req);
 /* Serve a server's LOCK_CALL (deadlock.c). */

@@ -92,6 +92,15 @@ int client_inode_refresh(struct client_inode *inode)
     return meta_call_attr(inode->client, NULL, &meta, &attr);
 }
 
+static void send_later(struct client_inode *inode)
+{
+    if (!list_empty(&inode->lazy_link))
+        return; /* the lazy fiber will come by */
+    inode->lazy_due_ns = env_now_ns() + CLIENT_LAZY_NS;
+    list_push_back(&inode->client->lazy, &inode->lazy_link);
+    waitq_wake_all(&inode->client->lazy_wait);
+}
+
 void client_inode_lazy_mtime(struct client_inode *inode, struct file_time mtime)
 {
     assert(mtime.ns > 0);
@@ -99,11 +108,7 @@ void client_inode_lazy_mtime(struct client_inode *inode, struct file_time mtime)
     inode->mtime_at_ns = env_now_ns();
     inode->mtime_change = inode->attr.change;
     kept_mtime_note(inode);
-    if (!list_empty(&inode->lazy_link))
-        return; /* the lazy fiber will come by */
-    inode->lazy_due_ns = env_now_ns() + CLIENT_LAZY_NS;
-    list_push_back(&inode->client->lazy, &inode->lazy_link);
-    waitq_wake_all(&inode->client->lazy_wait);
+    send_later(inode);
 }
 
 /* Under late_lock. */
@@ -120,11 +125,11 @@ static may_yield int send_late(struct client_inode *inode, uint32_t flags)
     meta.req.flags |= unsure > 0 ? META_UNSURE : 0;
     int result = meta_call_attr(inode->client, NULL, &meta, &attr);
     if (result != -ERR_CANCELED && result != -EIO)
-        inode->unsure -= unsure;
+        inode->unsure -= MIN(unsure, inode->unsure);
     if (result != -ERR_CANCELED)
         client_inode_told(inode, meta.req.mtime); /* or nobody will ever know */
     if (inode->unsure > 0)
-        client_inode_lazy_mtime(inode, inode->mtime_lazy); /* it is sent again */
+        send_later(inode); /* with its age: others may have set a time since */
     return result;
 }
 

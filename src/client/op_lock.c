@@ -190,9 +190,11 @@ static may_yield int try_once(struct client_locker *locker, const struct range_l
                               uint32_t flags)
 {
     const struct wire_meta_req req = request_of(locker, RPC_LOCK, range).req;
+    const uint64_t began_ns = env_now_ns();
     int result = ask(locker, range, flags);
-    for (uint32_t i = 0;
-         i < CLOSE_TRIES && result == -EAGAIN && client_holders_close(locker->client, &req); i++)
+    for (uint32_t i = 0; i < CLOSE_TRIES && result == -EAGAIN &&
+                         client_holders_close(locker->client, &req, began_ns);
+         i++)
         result = ask(locker, range, flags);
     return result;
 }
@@ -277,9 +279,10 @@ int client_getlock(struct client_file *file, struct client_lock *lock)
         .ino = file->inode->ino, .owner = lock->owner, .flock = lock->flock, .lasts = lock->lasts};
     struct meta_call meta = request_of(&self, RPC_GETLOCK, &lock->range);
     const struct wire_meta_req req = meta.req;
+    const uint64_t began_ns = env_now_ns();
     int result = meta_call(client, NULL, &meta);
     for (uint32_t i = 0; i < CLOSE_TRIES && result == 0 && meta.tail.bytes > 0 &&
-                         client_holders_close(client, &req);
+                         client_holders_close(client, &req, began_ns);
          i++) {
         meta_call_fini(&meta);
         meta = request_of(&self, RPC_GETLOCK, &lock->range);

@@ -62,11 +62,11 @@ enum wire_lock_call_flags {
     LOCK_CALL_TRY = 1,   /* the owner waits for a lock on ino, and may have it now */
     LOCK_CALL_CHASE = 2, /* go on with the chase: the owner has a lock on ino */
     LOCK_CALL_FLOCK = 4, /* it is of flock(2) */
-    /* Has the owner closed the file? 0: his locks stay; -ENOENT: they have gone; -ERR_BUSY: they
+    /* Has the owner closed the file? 0: his locks stay; -ENOENT: they have gone; -EAGAIN: they
      * are about to. */
     LOCK_CALL_CLOSED = 8,
 };
-/* In wire_chase.found, after LOCK_CALL_CLOSED: the first answer that is not -ENOENT. */
+/* In wire_chase.found, after LOCK_CALL_CLOSED: the least of what the holders say. */
 enum wire_holders { HOLDERS_STAY, HOLDERS_LEAVE, HOLDERS_GONE };
 struct wire_lock_call_req {
     struct wire_body body;

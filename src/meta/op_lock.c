@@ -290,7 +290,7 @@ static may_yield uint32_t ask_closed(struct meta_op *op, const struct range_owne
         return HOLDERS_STAY; /* NFS clients wait for their closes */
     const int result = rpc_call_session(op->service->rpc, holder->session, &call);
     rpc_call_fini(&call);
-    return result == -ENOENT ? HOLDERS_GONE : result == -ERR_BUSY ? HOLDERS_LEAVE : HOLDERS_STAY;
+    return result == -ENOENT ? HOLDERS_GONE : result == -EAGAIN ? HOLDERS_LEAVE : HOLDERS_STAY;
 }
 
 may_yield int op_lock_chase(struct meta_op *op)
@@ -306,8 +306,10 @@ may_yield int op_lock_chase(struct meta_op *op)
     const bool of_closes = op->req->valid == LOCK_CALL_CLOSED;
     if (of_closes)
         chase = (struct wire_chase){.found = HOLDERS_GONE};
-    for (uint32_t i = 0; i < look->blocker_count && chase.found == HOLDERS_GONE && of_closes; i++)
-        chase.found = ask_closed(op, &look->blockers[i]);
+    for (uint32_t i = 0; i < look->blocker_count && of_closes && chase.found != HOLDERS_STAY; i++) {
+        const uint32_t said = ask_closed(op, &look->blockers[i]);
+        chase.found = MIN(chase.found, said);
+    }
     for (uint32_t i = 0; i < look->blocker_count && !chase.found && chase.steps > 0; i++) {
         const struct range_owner *holder = &look->blockers[i];
         chase.steps--;

@@ -7,6 +7,7 @@ import fcntl
 import mmap
 import os
 import random
+import resource
 import signal
 import socket
 import sqlite3
@@ -540,6 +541,24 @@ def test_next_job(paths, rounds=300):
         os.close(fds[1])
 
 
+def test_large_job(tops, files=10000):
+    """The kernel tells of the last closes of a job that has ended only 128 at a time."""
+    os.mkdir(tops[0])
+    fd, job = os.open(f"{tops[1]}/lock", os.O_CREAT), os.fork()
+    if job == 0:
+        try:
+            resource.setrlimit(resource.RLIMIT_NOFILE, (files + 100, files + 100))
+            fcntl.flock(os.open(f"{tops[0]}/lock", os.O_RDONLY), fcntl.LOCK_EX)
+            for number in range(files):
+                os.write(os.open(f"{tops[0]}/{number}", os.O_RDWR | os.O_CREAT), b"x")
+            os._exit(0)
+        finally:
+            os._exit(1)
+    same(os.waitpid(job, 0)[1], 0, "the job")
+    same(cluster.error_of(lambda: fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)), 0, "the lock after a job with many files")
+    os.close(fd)
+
+
 def address(demo):
     return demo.status()["nodes"][0]["addr"]
 
@@ -562,6 +581,7 @@ def test():
         test_exec_closes(demo)
         test_exec_writes(demo, other)
         test_next_job([f"{top}/job" for top in both])
+        test_large_job([f"{top}/large" for top in both])
         test_deadlock(both)
         for place in (0, 100000):  # in the metadata, and in objects
             test_count([f"{top}/count{place}" for top in both], place)
