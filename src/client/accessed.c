@@ -116,7 +116,7 @@ bool client_access_counts(struct client *client, const struct wire_attr *attr)
            wire_read_counts(&shown, client_now(client));
 }
 
-/* Have the row show the read. If it has another inode's, that leaves now. False: it cannot. */
+/* Note the read in its row. Another inode's read is sent first. False: that one cannot be sent. */
 static bool show(struct client *client, const struct wire_release *read)
 {
     struct client_access *row = row_of(client, read->ino);
@@ -177,9 +177,9 @@ void client_accessed(struct client *client, const struct wire_attr *attr, uint64
     struct client_access *row = row_of(client, read.ino);
     struct wire_attr shown = *attr;
     client_access_show(client, &shown);
-    const bool has_time = client->options.believe_ns || client->options.brief ||
-                          is_ours(client, read.ino) || !wire_read_is_first(&shown, read.atime);
-    if (has_time && show(client, &read))
+    const bool may_be_late = client->options.believe_ns || client->options.brief ||
+                             is_ours(client, read.ino) || !wire_read_is_first(&shown, read.atime);
+    if (may_be_late && show(client, &read))
         send_late(client, row);
     else if (!known_is_unwatched(client, read.ino, unwatched_ns) ||
              !client_closed_has_room(client) || !show(client, &read) || !send(client, row))
@@ -215,7 +215,7 @@ void client_access_flush(struct client *client, uint64_t ino)
         flush(client, ino, false);
 }
 
-void client_accesses_flush(struct client *client, uint64_t ino)
+void client_access_flush_group(struct client *client, uint64_t ino)
 {
     flush(client, ino, true);
 }

@@ -41,8 +41,8 @@ may_yield void client_accessed(struct client *client, const struct wire_attr *at
 may_yield void client_accessed_by(struct client *client, const struct meta_call *meta);
 /* Wait until the server has the time of the inode; or those of all inodes of its group (Q1). */
 may_yield void client_access_flush(struct client *client, uint64_t ino);
-may_yield void client_accesses_flush(struct client *client, uint64_t ino);
-/* The same before a recall is answered. changes: another client is about to change the inode. */
+may_yield void client_access_flush_group(struct client *client, uint64_t ino);
+/* client_access_flush for a recall. changes: another client is about to change the inode. */
 may_yield void client_access_recalled(struct client *client, uint64_t ino, bool changes);
 /* An answer about the inode may lack the time of a read here. */
 void client_access_show(struct client *client, struct wire_attr *attr);

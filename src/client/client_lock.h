@@ -23,7 +23,8 @@ struct client_lock {
 /* Lock or unlock (RANGE_FREE) a range. patience: wait for it; NULL: -EAGAIN if another owner has
  * it. -EINTR: patience has ended; -EDEADLK; -ENOLCK; -EIO: the owner has lost locks,
  * also to himself in another session; -ENOENT: see reclaims; -EINVAL: his other locks do not last
- * as this one, or it lasts and the client has options.kept. */
+ * as this one, or it lasts and the client has options.kept. Also without patience, the call waits
+ * for a holder who has closed the file (closing.c). */
 may_yield must_check int client_lock(struct client_file *file, const struct client_lock *lock,
                                      struct client_patience *patience);
 /* Replace lock->range by a lock of another owner that excludes it, or its mode by RANGE_FREE. pid:

@@ -5,9 +5,10 @@
  * that close only after the program has gone on. So a job could end, and the next one be refused
  * the lock.
  *
- * Way. Who is refused, or finds a lock with F_GETLK, has the holder's client asked. Linux does
- * tell of each close at once, but not whether it is the last one. If there was one just now, the
- * holder waits a moment for the news. If the lock then goes, the caller tries again.
+ * Way. Before a refusal stands, the server asks the holder's client. So it does before F_GETLK
+ * reports a lock. Linux tells of each close at once (FLUSH), and of the last one later (RELEASE).
+ * If a FLUSH has just come, that client waits a moment for the RELEASE. If the lock then goes, the
+ * caller tries again.
  *
  *     LOCK: -EAGAIN --> LOCK_CHASE --> primary --LOCK_CALL_CLOSED--> holder: it has gone --> LOCK
  *

@@ -165,7 +165,7 @@ static may_yield void give_back(struct giving *giving)
         (void)steps_send(group, group->taken, 0); /* it has no deadline */
     if (!PLANT(CLIENT_OPEN_UNTOLD) && !early)
         (void)client_files_hand_over(group->client, group->id, 0, 0); /* V5 */
-    client_accesses_flush(group->client, group->ino);
+    client_access_flush_group(group->client, group->ino);
     list_for_each (dir, &dirs, link)
         find_told(dir, &told);
     for (uint32_t i = 0; i < told.count; i++)

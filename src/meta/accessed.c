@@ -2,8 +2,8 @@
 /* Times of access (client/accessed.c has the client's side).
  *
  * Problem. The first read after a change sets the time of access, and all mounts have to see that
- * when the read has ended. But tar and grep read each file once. A request for each such read would
- * nearly double their time.
+ * when the read has ended. But tar and grep read each file once. They would send a second request
+ * for each file.
  *
  * Way. Usually nobody else is looking. If the reader has the only lease on the inode, the answer to
  * his OPEN, READDIR or READLINK says so: the inode is *unwatched*. He tells of his read later, with

@@ -382,10 +382,11 @@ void op_reply_attr(struct meta_op *op, uint64_t ino, const struct disk_inode *ro
         op->rep.attr.flags |= ATTR_LEASED | ATTR_NAME_LEASED; /* nobody changes it */
         return;
     }
-    bool moves = row->writer == META_WRITERS; /* those who share it tell the others nothing */
-    const bool may_be_closed =                /* E10 of lease.c */
+    /* Those who share a write lease tell the others nothing. Nor does a reader who tells late. */
+    const bool moves =
+        row->writer == META_WRITERS || (op->locks && accessed_is_untold(op, ino, row));
+    const bool may_be_closed = /* E10 of lease.c */
         S_ISDIR(row->mode) && row->uid != op->cred.uid && map_rights_renumber(&op->rights);
-    moves = moves || (op->locks && accessed_is_untold(op, ino, row));
     if (!moves && (op->locks && !may_be_closed ? op_lease(op, ino) : has_lease(op, ino)))
         op->rep.attr.flags |= ATTR_LEASED;
     if (row->writer == META_WRITERS)

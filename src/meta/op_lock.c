@@ -293,6 +293,16 @@ static may_yield uint32_t ask_closed(struct meta_op *op, const struct range_owne
     return result == -ENOENT ? HOLDERS_GONE : result == -EAGAIN ? HOLDERS_LEAVE : HOLDERS_STAY;
 }
 
+static may_yield uint32_t ask_all_closed(struct meta_op *op, const struct look *look)
+{
+    uint32_t least = HOLDERS_GONE;
+    for (uint32_t i = 0; i < look->blocker_count && least != HOLDERS_STAY; i++) {
+        const uint32_t said = ask_closed(op, &look->blockers[i]);
+        least = MIN(least, said);
+    }
+    return least;
+}
+
 may_yield int op_lock_chase(struct meta_op *op)
 {
     struct wire_chase chase;
@@ -303,13 +313,8 @@ may_yield int op_lock_chase(struct meta_op *op)
     int result = look_up(op, &op->seen_seq, &look);
     if (result < 0)
         return result;
-    const bool of_closes = op->req->valid == LOCK_CALL_CLOSED;
-    if (of_closes)
-        chase = (struct wire_chase){.found = HOLDERS_GONE};
-    for (uint32_t i = 0; i < look->blocker_count && of_closes && chase.found != HOLDERS_STAY; i++) {
-        const uint32_t said = ask_closed(op, &look->blockers[i]);
-        chase.found = MIN(chase.found, said);
-    }
+    if (op->req->valid == LOCK_CALL_CLOSED) /* no steps are left, so no deadlock is chased */
+        chase = (struct wire_chase){.found = ask_all_closed(op, look)};
     for (uint32_t i = 0; i < look->blocker_count && !chase.found && chase.steps > 0; i++) {
         const struct range_owner *holder = &look->blockers[i];
         chase.steps--;

@@ -60,9 +60,6 @@ static may_yield int reply_empty(struct fuse_request *request, int result)
 
 /* ---- opening ----------------------------------------------------------------------------- */
 
-/* We do not hear of it if a program reads pages that the kernel has. If that would change the time
- * of access, the kernel drops those of a small file: one request brings them back. The open of a
- * large one counts as a read. */
 static bool is_large(const struct client_file *file)
 {
     struct wire_attr attr;
@@ -70,6 +67,9 @@ static bool is_large(const struct client_file *file)
     return attr.size > FUSE_IO_MAX;
 }
 
+/* We do not hear of it if a program reads pages that the kernel has. If that would change the time
+ * of access, the kernel drops those of a small file: one request brings them back. The open of a
+ * large one counts as a read. */
 static bool reads_again(const struct fuse_request *request, const struct client_file *file)
 {
     struct wire_attr attr;

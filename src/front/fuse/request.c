@@ -139,7 +139,6 @@ int fuse_request_begin(struct fuse_request *request, struct buf *buf, uint32_t c
         .echoes = request->head.opcode == FUSE_LOOKUP, /* X3 of client/shards.c */
         .remains = &request->remains,
     };
-    request->remains = (struct wire_attr){0};
     return 0;
 }
 
