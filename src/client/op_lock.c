@@ -113,7 +113,8 @@ static may_yield int locker_take(struct client_file *file, const struct client_l
         return -ENOLCK;
     locker->refs++;
     locker->row->open_id = file->open_id;
-    locker->row->pid = lock->pid;
+    if (lock->range.mode != RANGE_FREE) /* Linux names no process with an unlock */
+        locker->row->pid = lock->pid;
     file->locker = locker->number;
     *ret_locker = locker;
     return 0;

@@ -241,12 +241,13 @@ def test_fcntl(paths):
     same(one("lock", "f", WRITE, 0, 100), 0, "lock")
     same(one("lock", "f", FREE, 40, 20), 0, "unlock the middle")
     same(two("lock", "f", WRITE, 40, 20), 0, "lock the middle")
+    local = os.stat(paths[0]).st_dev == os.stat(paths[1]).st_dev
+    same(two("getlock", "f", WRITE, 0, 1), (WRITE, 0, 40, one.pid if local else 0), "F_GETLK after an unlock")
     busy(two("lock", "f", WRITE, 39, 1), "lock before it")
     busy(two("lock", "f", READ, 60, 1), "lock behind it")
     same(one("lock", "f", READ, 60, 40), 0, "downgrade")
     same(two("lock", "f", READ, 60, 1), 0, "read beside it")
     found = two("getlock", "f", WRITE, 60, 0)
-    local = os.stat(paths[0]).st_dev == os.stat(paths[1]).st_dev
     same(found, (READ, 60, 40, one.pid if local else 0), "F_GETLK")
     same(two("getlock", "f", READ, 60, 0)[0], FREE, "F_GETLK of a free range")
     two.begin("lock", "f", WRITE, 0, 40, True)
