@@ -172,7 +172,13 @@ struct client_setattr {
     uint64_t size;
     struct file_time atime;
     struct file_time mtime;
+    /* With CLIENT_KILL_PRIV. A file that its group may not run loses its set-group-id bit only to
+     * an outsider: one who is not in that group, and has no privilege. NULL: the caller is none. */
+    bool (*is_outsider)(const void *caller, uint32_t gid);
+    const void *caller;
 };
+/* The mode that CLIENT_KILL_PRIV would leave of a file's. */
+uint32_t client_mode_disarmed(const struct client_setattr *set, const struct wire_attr *attr);
 /* A new owner or group clears the set-id bits, except of a directory (the server does it). */
 may_yield must_check int client_setattr(struct client *client, const struct client_cred *cred,
                                         uint64_t ino, const struct client_setattr *set,

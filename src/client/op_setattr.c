@@ -50,6 +50,14 @@ static may_yield int set_plain(struct client *client, const struct client_cred *
     return meta_call_attr(client, cred, &meta, ret_attr);
 }
 
+uint32_t client_mode_disarmed(const struct client_setattr *set, const struct wire_attr *attr)
+{
+    const uint32_t mode = wire_mode_unprivileged(attr->mode);
+    const bool loses =
+        (mode & S_ISGID) && set->is_outsider && set->is_outsider(set->caller, attr->gid);
+    return loses ? mode & ~(uint32_t)S_ISGID : mode;
+}
+
 /* Add the mode change that a write by somebody without privilege brings with it. */
 static may_yield int add_kill_priv(struct client *client, uint64_t ino, struct client_setattr *set)
 {
@@ -57,7 +65,7 @@ static may_yield int add_kill_priv(struct client *client, uint64_t ino, struct c
     int result = client_getattr_plain(client, NULL, ino, &attr);
     if (result < 0 || S_ISDIR(attr.mode))
         return result;
-    uint32_t mode = wire_mode_unprivileged(attr.mode);
+    const uint32_t mode = client_mode_disarmed(set, &attr);
     if (mode != attr.mode) {
         set->valid |= META_SET_MODE;
         set->mode = mode & 07777;

@@ -110,16 +110,26 @@ int client_rename_paths(struct client *client, const struct client_cred *cred, c
 
 /* ---- changes of bytes ------------------------------------------------------------------------ */
 
+static bool is_outsider(const void *caller, uint32_t gid)
+{
+    const struct client_cred *cred = caller;
+    for (uint32_t i = 0; i < cred->group_count; i++) {
+        if (cred->groups[i] == gid)
+            return false;
+    }
+    return cred->gid != gid;
+}
+
 int client_disarm(struct client *client, const struct client_cred *cred,
                   const struct wire_attr *attr)
 {
-    const struct client_setattr set = {.valid = CLIENT_KILL_PRIV};
+    const struct client_setattr set = {
+        .valid = CLIENT_KILL_PRIV, .is_outsider = is_outsider, .caller = cred};
     const struct client_cred writer = {
         .uid = cred->uid, .gid = cred->gid, .checked = true}; /* P1 */
-    const bool set_gid = (attr->mode & S_ISGID) && (attr->mode & S_IXGRP);
     struct wire_attr after;
     int result = 0;
-    if (((attr->mode & S_ISUID) || set_gid) &&
+    if (client_mode_disarmed(&set, attr) != attr->mode &&
         map_rights_id_in(client_rights(client), MAP_ID_USER, cred->uid) != 0)
         result = client_setattr(client, &writer, attr->ino, &set, &after);
     if (result == 0 && (attr->flags & ATTR_CAPABLE))

@@ -10,14 +10,18 @@ enum {
     SET_TIMES_NOW = META_SET_ATIME_NOW | META_SET_MTIME_NOW,
 };
 
+/* The bit that a caller outside the inode's group can neither set nor keep. 0: he is inside. */
+static uint32_t lost_by_outsider(const struct meta_op *op, const struct disk_inode *row)
+{
+    const bool keeps = op->cred.checked || op->cred.uid == 0 || cred_in_group(&op->cred, row->gid);
+    return keeps ? 0 : S_ISGID;
+}
+
 static int set_mode(struct meta_op *op, struct disk_inode *row)
 {
-    uint32_t mode = op->req->mode & 07777;
     if (!cred_owns(&op->cred, row))
         return -EPERM;
-    if (!op->cred.checked && op->cred.uid != 0 && !cred_in_group(&op->cred, row->gid))
-        mode &= ~(uint32_t)S_ISGID;
-    row->mode = (row->mode & S_IFMT) | mode;
+    row->mode = (row->mode & S_IFMT) | (op->req->mode & 07777 & ~lost_by_outsider(op, row));
     return 0;
 }
 
@@ -46,12 +50,12 @@ static int set_owner(struct meta_op *op, struct disk_inode *row)
     int result = check_owner(op, row);
     if (result < 0)
         return result;
+    if (!S_ISDIR(row->mode) && !(req->valid & META_SET_MODE))
+        row->mode = wire_mode_unprivileged(row->mode) & ~lost_by_outsider(op, row);
     if (sets_uid)
         row->uid = op->new_uid;
     if (sets_gid)
         row->gid = op->new_gid;
-    if (!S_ISDIR(row->mode) && !(req->valid & META_SET_MODE))
-        row->mode = wire_mode_unprivileged(row->mode);
     return 0;
 }
 

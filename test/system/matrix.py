@@ -50,6 +50,12 @@ def file_of(mode):
     return make
 
 
+def of_another_group(path):
+    put(path)
+    os.chown(path, -1, 2002)
+    os.chmod(path, 0o2666)
+
+
 def program_that_can(path):
     put(path, 0o777)
     os.setxattr(path, "security.capability", calls.CAN_READ_ALL)
@@ -112,6 +118,8 @@ TARGETS = {
     "file": (file_of(0o640), "t"),
     "private file": (file_of(0o600), "t"),
     "set-id program": (file_of(0o6777), "t"),
+    "set-id file": (file_of(0o6666), "t"),
+    "set-id file of another group": (of_another_group, "t"),
     "program with a capability": (program_that_can, "t"),
     "file without rights": (file_of(0), "t"),
     "empty directory": (directory_of(0o750), "t"),
@@ -288,7 +296,7 @@ def table(found):
 # Where the mount may differ: how the call begins, words of the target, the users, and why; and what
 # the mount may answer, if not anything.
 KNOWN = [
-    ("chown nobody, no group", "set-id program", ("group", "other"),
+    ("chown nobody, no group", "set-id", ("group", "other"),
      "Who may not call it gets no EPERM: `fuse_setattr` does not say what the call was."),
     ("truncate 2^63-1", "program with a capability", tuple(USERS),
      "The capability is gone: `fuse_do_setattr` takes it away before the size is refused."),

@@ -226,8 +226,6 @@ static void setattr_decode(const struct fuse_setattr_in *in, struct client_setat
         set.valid |= META_SET_MTIME_NOW;
     else if (in->valid & FATTR_MTIME)
         set.valid |= META_SET_MTIME;
-    if (in->valid & FATTR_KILL_SUIDGID)
-        set.valid |= CLIENT_KILL_PRIV;
     *ret_set = set;
 }
 
@@ -306,8 +304,8 @@ int fuse_op_setattr(struct fuse_request *request)
         return result;
     fuse_latch_passed(request, request->head.nodeid);
     setattr_decode(&in, &set);
-    if (is_empty_chown(request, &in))
-        set.valid |= CLIENT_KILL_PRIV;
+    if ((in.valid & FATTR_KILL_SUIDGID) || is_empty_chown(request, &in))
+        fuse_caller_disarms(request, &set);
     if ((in.valid & FATTR_SIZE) && !(in.valid & FATTR_FH)) { /* truncate(2), by name */
         request->cred.access = META_WRITES | META_BY_PROGRAM;
         request->cred.judged_age_ns = fuse_judged_age_ns(request);

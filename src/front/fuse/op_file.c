@@ -132,7 +132,7 @@ static may_yield int open_truncate(struct fuse_request *request, struct client_f
     cred.access = 0; /* the open was judged */
     share_writes(request, client_file_ino(file));
     if (open_flags & FUSE_OPEN_KILL_SUIDGID)
-        set.valid |= CLIENT_KILL_PRIV;
+        fuse_caller_disarms(request, &set);
     int result = client_setattr(request->front->client, &cred, client_file_ino(file), &set, &attr);
     if (result == 0 && !request->replied)
         fuse_note_size(request->front, &attr);
@@ -424,10 +424,11 @@ int fuse_op_lseek(struct fuse_request *request)
 static may_yield int kill_privilege(struct fuse_request *request, const struct client_file *file)
 {
     struct wire_attr attr;
+    struct client_setattr set = {0};
     client_file_attr(file, &attr);
-    if (!(attr.mode & (S_ISUID | S_ISGID)))
+    fuse_caller_disarms(request, &set);
+    if (client_mode_disarmed(&set, &attr) == attr.mode)
         return 0;
-    const struct client_setattr set = {.valid = CLIENT_KILL_PRIV};
     int result = client_setattr(request->front->client, &request->cred, attr.ino, &set, &attr);
     if (result == 0) /* a write tells the kernel of no new mode */
         fuse_forget_attr(request, attr.ino);
