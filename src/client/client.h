@@ -63,8 +63,10 @@ struct client_cred {
     const uint32_t *groups;
     uint32_t group_count; /* <= META_GROUPS_MAX */
     bool checked;
+    bool as_owner; /* beside checked: attributes and ACLs change only if uid is the owner */
     /* What an open asks for: META_READS, _WRITES, _APPENDS (beside _WRITES), _EXECS, _STAYS; 0:
-     * reading and writing. With META_WRITES, the server checks a truncation like an open.
+     * reading and writing. With META_WRITES, the server checks a truncation like an open. With
+     * META_STAYS beside it, that may be of a file that has lost its names.
      * With META_BY_OWNER, the mode does not hinder the file's owner. With META_BY_PROGRAM,
      * nobody writes to a file that runs on another client, nor the other way round: -ETXTBSY. */
     uint32_t access;
@@ -163,7 +165,10 @@ may_yield must_check int client_path(struct client *client, const struct client_
 may_yield must_check int client_getattr(struct client *client, const struct client_cred *cred,
                                         uint64_t ino, struct wire_attr *ret_attr);
 
-enum client_setattr_extra { CLIENT_KILL_PRIV = 1 << 16 }; /* in valid: clear set-id bits */
+enum client_setattr_extra {
+    CLIENT_KILL_PRIV = 1 << 16, /* clear set-id bits */
+    CLIENT_TOUCH = 1 << 17,     /* move the time of change, also if nothing else is set */
+};
 struct client_setattr {
     uint32_t valid; /* enum wire_meta_valid, client_setattr_extra */
     uint32_t mode;

@@ -98,8 +98,8 @@ enum client_use client_file_used(const struct client_file *file);
 void client_file_use(struct client_file *file, enum client_use use);
 /* Call once after that. May the adapter go on with the pages that it has cached of the file? */
 bool client_pages_same(struct client_file *file);
-/* The file was opened with O_NOATIME: its reads change no time of access. */
-void client_file_quiet(struct client_file *file);
+/* O_NOATIME. quiet: the file's reads change no time of access. */
+void client_file_quiet(struct client_file *file, bool quiet);
 /* Would a read change the time of access? Then an adapter that goes on with pages of the file says
  * so when a program may have read them: client_read is not called for these. */
 bool client_read_counts(const struct client_file *file);

@@ -229,7 +229,7 @@ static void listed_body(void)
 {
     struct client *client = fake_client(&options);
     struct client_file *file = prepare(client, "listed");
-    struct client_readdir what = {CFS_ROOT_INO, 0, 1000, true};
+    struct client_readdir what = {.dir = CFS_ROOT_INO, .bytes = 1000, .want_attr = true};
     struct client_dir_page page;
     struct client_dirent entry = {0};
     struct client_inode *inode = client_inode_get(file->inode);

@@ -42,6 +42,7 @@ struct client_readdir {
     uint64_t cookie; /* 0: from the start */
     uint32_t bytes;  /* about how much */
     bool want_attr;
+    bool quiet; /* O_NOATIME */
 };
 may_yield must_check int client_readdir(struct client *client, const struct client_cred *cred,
                                         const struct client_readdir *what,

@@ -28,7 +28,7 @@ struct client_lock {
 may_yield must_check int client_lock(struct client_file *file, const struct client_lock *lock,
                                      struct client_patience *patience);
 /* Replace lock->range by a lock of another owner that excludes it, or its mode by RANGE_FREE. pid:
- * 0 if the other owner is on another mount. */
+ * 0 if the other owner is on another mount. RANGE_FREE asks for a lock of the owner himself. */
 may_yield must_check int client_getlock(struct client_file *file, struct client_lock *lock);
 /* The owner closes a descriptor of the file: his fcntl locks in this session end. Asks nobody if
  * he has none. If no server answers within io_timeout, they end as soon as one does: that is no

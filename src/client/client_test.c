@@ -424,7 +424,7 @@ static void large_file(void **state)
 /* Does a listing of the root have the attributes of its only name? */
 static bool listed_with_attr(struct client *client)
 {
-    struct client_readdir what = {CFS_ROOT_INO, 0, 1000, true};
+    struct client_readdir what = {.dir = CFS_ROOT_INO, .bytes = 1000, .want_attr = true};
     struct client_dir_page page;
     struct client_dirent entry = {0};
     CHECK(client_readdir(client, &fake_cred, &what, &page) == 0);
@@ -535,7 +535,7 @@ static void access_time_body(void)
     CHECK(client_getattr(client, &fake_cred, ino, &attr) == 0);
     CHECK(attr.atime.ns == first.atime.ns);
     CHECK(write_at(file, 0, "new", 3) == 0);
-    client_file_quiet(file);
+    client_file_quiet(file, true);
     CHECK(read_is(file, 0, 3, "new", 3));
     CHECK(client_getattr(client, &fake_cred, ino, &attr) == 0);
     CHECK(attr.atime.ns == first.atime.ns);
@@ -625,7 +625,7 @@ static void readdir_body(void)
         CHECK(client_mknod(client, &fake_cred, &place, S_IFIFO | 0600, 0, &attr) == 0);
     }
     uint32_t seen = 0, pages = 0;
-    struct client_readdir what = {CFS_ROOT_INO, 0, 1000, true};
+    struct client_readdir what = {.dir = CFS_ROOT_INO, .bytes = 1000, .want_attr = true};
     bool eof = false;
     while (!eof) {
         struct client_dir_page page;

@@ -144,7 +144,8 @@ static int try_again(struct client *client, const struct wire_lock_call_req *req
     int result = -ENOENT;
     while ((wait = next_wait(client, req->owner, req->flags & LOCK_CALL_FLOCK, after))) {
         after = wait->number;
-        if (wait->locker->ino != req->ino)
+        if (wait->locker->ino != req->ino ||
+            (req->range && req->range != range_lock_mark(&wait->range)))
             continue;
         wait->told = true;
         waitq_wake_all(&wait->patience->wait);

@@ -9,6 +9,7 @@
 #include <sys/stat.h>
 
 #include "format/disk_meta.h"
+#include "format/set_id.h"
 #include "map/rights.h"
 #include "map/site.h"
 
@@ -363,6 +364,9 @@ static int setattr(struct verb *verb)
     const struct file_time now = verb->step.now;
     if (((req->valid & META_SET_UID) && req->uid2 == MAP_ID_NONE) ||
         ((req->valid & META_SET_GID) && req->gid2 == MAP_ID_NONE))
+        return DELEGATED_ASK;
+    if ((req->flags & META_AS_OWNER) &&
+        (req->uid != attr->uid || (wire_mode_lends_group(req->mode) && req->gid != attr->gid)))
         return DELEGATED_ASK;
     step_at(verb, verb->inode);
     attr->uid = req->valid & META_SET_UID ? req->uid2 : attr->uid;

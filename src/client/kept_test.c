@@ -279,7 +279,7 @@ static void loss_body(void)
     struct client_opened opened;
     fake.free_bytes = 1ull << 40;
     struct client_file *file = create(next_client(), "file");
-    client_file_quiet(file);
+    client_file_quiet(file, true);
     CHECK(write_at(file, 0, bytes, sizeof bytes) == 0 && client_fsync(file) == 0);
     fake.faults[RPC_OBJ_WRITE] = (struct fake_fault){.count = 1, .error = -ENOSPC};
     CHECK(write_at(file, 0, bytes, sizeof bytes) == 0);

@@ -219,6 +219,7 @@ int client_copy(struct client_file *from, uint64_t from_offset, struct client_fi
         .offset = offset,
         .stop = offset + MIN(bytes, limit - offset),
     };
+    const bool quiet = from->quiet; /* the file may be closed meanwhile */
     struct client_change change;
     int result = client_change_begin(&change, to->client, copy.to->ino, 0);
     if (result == 0)
@@ -232,6 +233,10 @@ int client_copy(struct client_file *from, uint64_t from_offset, struct client_fi
         result = copy_range(&copy);
     behind_go(copy.to);
     client_change_end(&change);
+    if (result > 0 && !quiet) {
+        const struct wire_attr attr = copy.from->attr;
+        client_accessed(copy.from->client, &attr, copy.from->unwatched_ns);
+    }
     client_inode_put(copy.to);
     client_inode_put(copy.from);
     return result;

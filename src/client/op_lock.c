@@ -200,6 +200,12 @@ static may_yield int try_once(struct client_locker *locker, const struct range_l
     return result;
 }
 
+/* As flock(2): who is refused another mode has lost the old one. */
+static bool gives_way(const struct client_locker *locker)
+{
+    return locker->flock && locker_held(locker)->count > 0;
+}
+
 /* ---- locking ------------------------------------------------------------------------------ */
 
 static may_yield int wait_for(struct client_lock_wait *wait)
@@ -212,8 +218,7 @@ static may_yield int wait_for(struct client_lock_wait *wait)
         int result = ask(locker, &wait->range, META_LOCK_WAITS);
         if (result != -EAGAIN)
             return result;
-        if (locker->flock &&
-            locker_held(locker)->count > 0) { /* as flock(2): the old lock goes first */
+        if (gives_way(locker)) {
             result = ask(locker, &everything, 0);
             if (result < 0)
                 return result;
@@ -261,9 +266,22 @@ int client_lock(struct client_file *file, const struct client_lock *lock,
         list_remove(&wait.link);
     } else {
         result = try_once(locker, &lock->range, lock->lasts ? META_LOCK_TAKES : 0);
+        if (result == -EAGAIN && gives_way(locker) && ask(locker, &everything, 0) < 0)
+            result = -EIO;
     }
     put(locker);
     return result;
+}
+
+static void find_own(const struct client_file *file, struct client_lock *lock)
+{
+    const struct client_locker *locker =
+        locker_find(file->client, file->inode->ino, lock->owner, lock->flock);
+    const struct range_lock any = {lock->range.first, lock->range.last, RANGE_EXCLUSIVE, 0};
+    const struct range_locks *held = locker ? locker_held(locker) : NULL;
+    const struct range_lock *own = held ? range_locks_against(held->list, held->count, &any) : NULL;
+    if (own)
+        lock->range = *own;
 }
 
 int client_getlock(struct client_file *file, struct client_lock *lock)
@@ -272,6 +290,10 @@ int client_getlock(struct client_file *file, struct client_lock *lock)
         return -EINVAL;
     if (client_is_past(file->inode->ino)) {
         lock->range.mode = RANGE_FREE;
+        return 0;
+    }
+    if (lock->range.mode == RANGE_FREE) {
+        find_own(file, lock);
         return 0;
     }
     struct client *client = file->client;

@@ -292,9 +292,9 @@ int client_read_to(struct client_file *file, uint64_t offset, uint32_t bytes, vo
     return result;
 }
 
-void client_file_quiet(struct client_file *file)
+void client_file_quiet(struct client_file *file, bool quiet)
 {
-    file->quiet = true;
+    file->quiet = quiet;
 }
 
 bool client_read_counts(const struct client_file *file)

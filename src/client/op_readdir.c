@@ -42,7 +42,7 @@ static may_yield int read_page(struct client *client, const struct client_cred *
         meta.req.flags |= META_WANT_ATTR;
     if (ahead)
         meta_call_optional(&meta);
-    else if (!client->options.nodiratime)
+    else if (!client->options.nodiratime && !what->quiet)
         meta.req.flags |= client_access_flag(client);
     const uint64_t asked_ns = env_now_ns();
     int result = meta_call(client, cred, &meta);
@@ -51,7 +51,7 @@ static may_yield int read_page(struct client *client, const struct client_cred *
         return result;
     }
     const bool has_attr = meta.rep.attr_valid && meta.rep.attr.ino == what->dir;
-    if (has_attr && !ahead)
+    if (has_attr && !ahead && !what->quiet)
         client_accessed_by(client, &meta);
     *ret_page = (struct client_dir_page){
         .client = client,

@@ -8,6 +8,7 @@
 #include <sys/stat.h>
 
 #include "base/assert.h"
+#include "format/set_id.h"
 
 enum {
     SET_PLAIN = META_SET_MODE | META_SET_UID | META_SET_GID | META_SET_ATIME | META_SET_MTIME |
@@ -19,7 +20,8 @@ static may_yield int set_size(struct client *client, const struct client_cred *c
 {
     struct meta_call meta = {.type = RPC_TRUNCATE, .req = {.ino = ino, .size = size}};
     if (cred && (!cred->checked || cred->access)) {
-        meta.req.flags = META_WRITES | (cred->access & (META_BY_OWNER | META_BY_PROGRAM));
+        meta.req.flags =
+            META_WRITES | (cred->access & (META_BY_OWNER | META_BY_PROGRAM | META_STAYS));
         meta.req.age_ns = cred->judged_age_ns;
     }
     /* One entry counts both the beginning and the end, also if nobody has the file open yet. */
@@ -39,6 +41,7 @@ static may_yield int set_plain(struct client *client, const struct client_cred *
         .req =
             {
                 .ino = ino,
+                .flags = cred && cred->as_owner ? META_AS_OWNER : 0,
                 .valid = set->valid & SET_PLAIN,
                 .mode = set->mode,
                 .uid2 = set->uid,
@@ -81,9 +84,9 @@ static may_yield int setattr_locked(struct client *client, const struct client_c
     int result = kill_priv ? add_kill_priv(client, ino, set) : 0;
     if (result == 0 && (set->valid & META_SET_SIZE))
         result = set_size(client, cred, ino, set->size, ret_attr);
-    if (result == 0 && (set->valid & SET_PLAIN))
+    if (result == 0 && (set->valid & (SET_PLAIN | CLIENT_TOUCH)))
         result = set_plain(client, cred, ino, set, ret_attr);
-    if (result == 0 && !(set->valid & (SET_PLAIN | META_SET_SIZE)))
+    if (result == 0 && !(set->valid & (SET_PLAIN | CLIENT_TOUCH | META_SET_SIZE)))
         result = client_getattr_plain(client, cred, ino, ret_attr);
     if (result == 0 && client_is_fixed(client, ret_attr))
         result = -EPERM; /* the server was not asked for a change */

@@ -256,7 +256,7 @@ static may_yield int open_finish(const struct opening *open, struct client_file 
     if ((open->flags & O_NOATIME) && open->cred.uid != 0 && open->cred.uid != attr.uid)
         return -EPERM;
     if (open->flags & O_NOATIME)
-        client_file_quiet(file);
+        client_file_quiet(file, true);
     const bool is_new = open->made && attr.size == 0;
     return (open->flags & O_TRUNC) && !is_new ? client_truncate(file, &open->cred, 0) : 0;
 }

@@ -103,3 +103,8 @@ uint64_t range_locks_digest(const struct range_lock *list, uint32_t count)
 {
     return count ? hash_bytes(list, count * sizeof *list, 0) | 1 : 0;
 }
+
+uint32_t range_lock_mark(const struct range_lock *range)
+{
+    return (uint32_t)range_locks_digest(range, 1);
+}

@@ -42,6 +42,8 @@ const struct range_lock *range_locks_against(const struct range_lock *list, uint
                                              const struct range_lock *range);
 /* Do the two, of different owners, exclude each other? */
 bool range_lock_excludes(const struct range_lock *one, const struct range_lock *other);
+/* A short sign of the range and its mode. Never 0. */
+uint32_t range_lock_mark(const struct range_lock *range);
 /* 0 if and only if nothing is locked. */
 uint64_t range_locks_digest(const struct range_lock *list, uint32_t count);
 

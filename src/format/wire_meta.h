@@ -95,11 +95,6 @@ static inline struct file_id attr_object(const struct wire_attr *attr, uint32_t 
     file.spread_proof = attr->spread_proof;
     return file;
 }
-/* The mode without the set-id bits that a new owner or a write takes away. */
-static inline uint32_t wire_mode_unprivileged(uint32_t mode)
-{
-    return mode & ~(uint32_t)(mode & 0010 ? 06000 : 04000);
-}
 
 enum wire_meta_valid { /* SETATTR: which fields are to be set */
                        META_SET_MODE = 1,
@@ -164,6 +159,7 @@ enum wire_meta_flags {
     META_LOCK_TAKES = 128,    /* with that, RANGE_FREE: in his other sessions, too */
     META_LOCK_RECLAIMS = 256, /* with that: -ENOENT unless he has the range already */
     META_BY_OWNER = 1 << 25,  /* OPEN, CREATE, TRUNCATE: the file's owner may, whatever its mode */
+    META_AS_OWNER = 1 << 24,  /* SETATTR, SETXATTR, REMOVEXATTR: see meta_cred.as_owner */
     META_INSIDE = 1 << 27,    /* GROW: the bytes were written below the end of the file */
     META_YIELDS = 1 << 28,    /* rather -ERR_CROSSED than two clients that wait for each other */
     META_ASK = 1 << 26,       /* did this request happen? If not, it does not now: -ERR_CANCELED */

@@ -73,7 +73,7 @@ struct wire_lock_call_req {
     uint64_t ino;
     uint64_t owner;
     uint32_t flags; /* enum wire_lock_call_flags */
-    uint32_t zero;
+    uint32_t range; /* LOCK_CALL_TRY: range_lock_mark of what he waits for; 0: anything */
     struct wire_chase chase;
 };
 FORMAT_SIZE(struct wire_lock_call_req, 64);

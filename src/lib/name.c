@@ -54,7 +54,10 @@ static may_yield int list_page(struct listing *listing, uint64_t dir, uint32_t r
                                uint64_t *position, bool *ret_end)
 {
     struct cfs *fs = listing->fs;
-    const struct client_readdir what = {dir, *position, room * ENTRY_BYTES + META_NAME_MAX, true};
+    const struct client_readdir what = {.dir = dir,
+                                        .cookie = *position,
+                                        .bytes = room * ENTRY_BYTES + META_NAME_MAX,
+                                        .want_attr = true};
     struct client_dir_page page;
     uint32_t count = 0, kept = 0;
     int result = client_readdir(fs->client, &fs->cred, &what, &page);

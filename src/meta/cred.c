@@ -5,6 +5,7 @@
 #include <sys/stat.h>
 
 #include "base/assert.h"
+#include "format/set_id.h"
 
 bool cred_in_group(const struct meta_cred *cred, uint32_t gid)
 {
@@ -19,7 +20,7 @@ bool cred_in_group(const struct meta_cred *cred, uint32_t gid)
 
 bool cred_owns(const struct meta_cred *cred, const struct disk_inode *inode)
 {
-    return cred->checked || cred->uid == 0 || cred->uid == inode->uid;
+    return (cred->checked && !cred->as_owner) || cred->uid == 0 || cred->uid == inode->uid;
 }
 
 int cred_judge(const struct meta_cred *cred, const struct disk_inode *inode, uint32_t want)
@@ -56,8 +57,7 @@ void cred_inherit(const struct meta_cred *cred, const struct disk_inode *dir, ui
         inode->gid = dir->gid;
         if (S_ISDIR(mode))
             inode->mode |= S_ISGID;
-        else if ((mode & (S_ISGID | S_IXGRP)) == (S_ISGID | S_IXGRP) && cred->uid != 0 &&
-                 !cred_in_group(cred, dir->gid))
+        else if (wire_mode_lends_group(mode) && cred->uid != 0 && !cred_in_group(cred, dir->gid))
             inode->mode &= ~(uint32_t)S_ISGID;
     }
 }

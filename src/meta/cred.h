@@ -3,8 +3,8 @@
 #define CFS_META_CRED_H
 
 /* Who asks, and what POSIX lets them do. With META_CRED_CHECKED the kernel has checked permissions
- * already, and every check here passes. The rules for ids and modes of new inodes apply in any
- * case. */
+ * already, and every check here passes, but for those of as_owner. The rules for ids and modes of
+ * new inodes apply in any case. */
 
 #include "base/defs.h"
 #include "format/disk_meta.h"
@@ -21,6 +21,9 @@ struct meta_cred {
     uint32_t groups[META_GROUPS_MAX];
     uint32_t group_count;
     bool checked;
+    /* Beside checked: the kernel may have gone by a former owner or group. So uid has to be the
+     * owner, and a program gets the set-group-id bit only if gid is its group. */
+    bool as_owner;
 };
 
 /* Check uid, gid and groups against the mode, also if the kernel has checked permissions. Who must

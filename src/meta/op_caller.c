@@ -21,6 +21,7 @@ void op_take_caller(struct meta_op *op)
     cred->gid = map_rights_id_in(rights, MAP_ID_GROUP, req->gid);
     cred->checked = (req->flags & META_CRED_CHECKED) &&
                     (!map_rights_renumber(rights) || PLANT(META_KERNEL_BELIEVED));
+    cred->as_owner = cred->checked && (req->flags & META_AS_OWNER);
     for (uint32_t i = 0; i < cred->group_count; i++)
         cred->groups[i] = map_rights_id_in(rights, MAP_ID_GROUP, cred->groups[i]);
     op->new_uid = map_rights_id_in(rights, MAP_ID_USER, req->uid2);

@@ -220,8 +220,9 @@ may_yield int op_lock(struct meta_op *op, struct meta_txn *txn)
         result = -ERR_NOT_PRIMARY;
     } else if (look->blocker_count > 0 && !PLANT(META_LOCKS_SHARED)) { /* L1 */
         result = op->req->flags & META_LOCK_RECLAIMS ? -ENOENT : -EAGAIN;
-        if (op->req->flags & META_LOCK_WAITS)
-            range_waits_add(&op->mg->waits, op->req->ino, &look->owner, &look->range);
+        if ((op->req->flags & META_LOCK_WAITS) &&
+            range_waits_add(&op->mg->waits, op->req->ino, &look->owner, &look->range))
+            range_wake(op->mg, op->req->ino);
     } else {
         range_waits_remove(&op->mg->waits, op->req->ino, &look->owner, &look->range);
         result = change_rows(op, txn, look);

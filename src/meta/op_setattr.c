@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include <sys/stat.h>
 
+#include "format/set_id.h"
 #include "meta/op.h"
 #include "meta/writer.h"
 
@@ -13,7 +14,10 @@ enum {
 /* The bit that a caller outside the inode's group can neither set nor keep. 0: he is inside. */
 static uint32_t lost_by_outsider(const struct meta_op *op, const struct disk_inode *row)
 {
-    const bool keeps = op->cred.checked || op->cred.uid == 0 || cred_in_group(&op->cred, row->gid);
+    const bool is_doubted = op->cred.as_owner && (op->req->valid & META_SET_MODE) &&
+                            wire_mode_lends_group(op->req->mode);
+    const bool keeps = (op->cred.checked && !is_doubted) || op->cred.uid == 0 ||
+                       cred_in_group(&op->cred, row->gid);
     return keeps ? 0 : S_ISGID;
 }
 
@@ -29,10 +33,10 @@ static int set_mode(struct meta_op *op, struct disk_inode *row)
 static int check_owner(const struct meta_op *op, const struct disk_inode *row)
 {
     const struct wire_meta_req *req = op->req;
+    if (!cred_owns(&op->cred, row))
+        return -EPERM;
     if (op->cred.checked || op->cred.uid == 0)
         return 0;
-    if (op->cred.uid != row->uid)
-        return -EPERM;
     if ((req->valid & META_SET_UID) && op->new_uid != row->uid)
         return -EPERM;
     if ((req->valid & META_SET_GID) && op->new_gid != row->gid &&

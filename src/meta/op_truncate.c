@@ -131,7 +131,8 @@ static may_yield int check_truncate(struct meta_op *op, const struct txn_inode *
     int result = op_check_file(&inode->row);
     if (result == 0)
         result = op_check_fixed(&inode->row, ATTR_FIXED);
-    if (result == 0 && (op->req->flags & META_WRITES) && has_lost_names(&inode->row))
+    if (result == 0 && (op->req->flags & (META_WRITES | META_STAYS)) == META_WRITES &&
+        has_lost_names(&inode->row))
         result = -ESTALE; /* by a name that means another file by now */
     return result < 0 ? result : op_check_open(op, inode->ino, &inode->row, CRED_WRITE);
 }

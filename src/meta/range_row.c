@@ -125,6 +125,7 @@ static may_yield int call_owner(struct meta_group *mg, uint64_t ino, const struc
         .ino = ino,
         .owner = who->owner.id,
         .flags = LOCK_CALL_TRY | (who->owner.flock ? LOCK_CALL_FLOCK : 0),
+        .range = range_lock_mark(&who->range),
     };
     struct rpc_call call = {
         .type = RPC_LOCK_CALL, .body = &req, .deadline_ns = env_now_ns() + CALL_NS};

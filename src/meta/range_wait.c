@@ -9,7 +9,8 @@
  * by one.
  *
  * Limits. The queue gives no locks: the one who was called has to ask, and who asks without having
- * waited may come before him, as on a local file system. */
+ * waited may come before him, as on a local file system. Then there is another round: those behind
+ * him may want other bytes. */
 #include "meta/range_wait.h"
 
 #include "base/mem.h"
@@ -59,17 +60,24 @@ static struct range_wait *wait_find(const struct range_waits *waits, uint64_t in
     return NULL;
 }
 
-void range_waits_add(struct range_waits *waits, uint64_t ino, const struct range_owner *owner,
+bool range_waits_add(struct range_waits *waits, uint64_t ino, const struct range_owner *owner,
                      const struct range_lock *range)
 {
-    if (waits->count >= RANGE_WAITS_MAX || wait_find(waits, ino, owner, range))
-        return;
-    struct range_wait *wait = mem_zalloc(sizeof *wait);
+    struct range_wait *wait = wait_find(waits, ino, owner, range);
+    if (wait) {
+        const bool was_called = wait->called;
+        wait->called = false;
+        return was_called;
+    }
+    if (waits->count >= RANGE_WAITS_MAX)
+        return false;
+    wait = mem_zalloc(sizeof *wait);
     wait->ino = ino;
     wait->owner = *owner;
     wait->range = *range;
     list_push_back(&waits->list, &wait->link);
     waits->count++;
+    return false;
 }
 
 void range_waits_remove(struct range_waits *waits, uint64_t ino, const struct range_owner *owner,
@@ -118,16 +126,18 @@ static bool excluded(const struct range_call *calls, uint32_t count, const struc
     return false;
 }
 
-uint32_t range_waits_end(const struct range_waits *waits, uint64_t round, uint64_t ino,
+uint32_t range_waits_end(struct range_waits *waits, uint64_t round, uint64_t ino,
                          struct range_call *calls, uint32_t room)
 {
-    const struct range_wait *wait;
+    struct range_wait *wait;
     uint32_t count = 0;
     list_for_each (wait, &waits->list, link) {
         if (count == room)
             break;
-        if (wait->ino == ino && wait->blocked < round && !excluded(calls, count, wait))
-            calls[count++] = (struct range_call){wait->owner, wait->range};
+        if (wait->ino != ino || wait->blocked >= round || excluded(calls, count, wait))
+            continue;
+        wait->called = true;
+        calls[count++] = (struct range_call){wait->owner, wait->range};
     }
     return count;
 }

@@ -26,6 +26,7 @@ struct range_wait {
     struct range_owner owner;
     struct range_lock range;
     uint64_t blocked; /* the last round in which somebody else had the range */
+    bool called;      /* he may try, and has not been refused since */
 };
 
 enum { RANGE_WAITS_MAX = 4096 };
@@ -38,8 +39,8 @@ struct range_waits {
 void range_waits_init(struct range_waits *waits);
 void range_waits_free(struct range_waits *waits);
 /* The owner waits. Who waits already keeps his place. If there are too many, nobody is added: a
- * client asks again by itself, too. */
-void range_waits_add(struct range_waits *waits, uint64_t ino, const struct range_owner *owner,
+ * client asks again by itself, too. True: he was called in vain, so others may be next. */
+bool range_waits_add(struct range_waits *waits, uint64_t ino, const struct range_owner *owner,
                      const struct range_lock *range);
 /* He waits no more. Harmless if he did not wait. */
 void range_waits_remove(struct range_waits *waits, uint64_t ino, const struct range_owner *owner,
@@ -56,7 +57,7 @@ struct range_call {
     struct range_lock range;
 };
 /* Returns how many are in calls. If that is room, there may be more. */
-uint32_t range_waits_end(const struct range_waits *waits, uint64_t round, uint64_t ino,
+uint32_t range_waits_end(struct range_waits *waits, uint64_t round, uint64_t ino,
                          struct range_call *calls, uint32_t room);
 
 #endif

@@ -108,7 +108,8 @@ static may_yield void make(struct run *run, enum kind kind)
 /* Returns the attributes of the run's inode, if the page has them. */
 static may_yield struct wire_attr list(struct run *run, struct client *client, uint64_t dir)
 {
-    const struct client_readdir what = {dir, 0, CLIENT_DIR_PAGE_BYTES, true};
+    const struct client_readdir what = {
+        .dir = dir, .bytes = CLIENT_DIR_PAGE_BYTES, .want_attr = true};
     struct client_dir_page page = {0};
     struct client_dirent entry;
     struct wire_attr attr = {0};

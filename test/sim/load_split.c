@@ -135,7 +135,8 @@ static may_yield int list_some(struct world *world, struct client *client,
 static may_yield void list(struct world *world, struct client *client, uint32_t first, uint32_t end)
 {
     const struct split *split = split_of(world);
-    struct client_readdir what = {split->dir, 0, PAGE_BYTES, world_below(world, 2)};
+    struct client_readdir what = {
+        .dir = split->dir, .bytes = PAGE_BYTES, .want_attr = world_below(world, 2)};
     uint32_t seen[ALL] = {0};
     int result;
     while ((result = list_some(world, client, &what, seen)) > 0)

@@ -119,7 +119,8 @@ static may_yield void list(struct run *run, uint64_t dir, uint64_t *cookie, uint
                            uint32_t seen[NAMES])
 {
     for (bool eof = false; !eof && most > 0 && !run->failed;) {
-        const struct client_readdir what = {dir, *cookie, 1024, true};
+        const struct client_readdir what = {
+            .dir = dir, .cookie = *cookie, .bytes = 1024, .want_attr = true};
         struct client_dir_page page;
         struct client_dirent entry;
         CHECK(client_readdir(run->command, &user, &what, &page));

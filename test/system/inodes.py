@@ -5,11 +5,15 @@ usage: inodes.py [SECONDS]
 """
 import concurrent.futures
 import contextlib
+import ctypes
 import errno
+import fcntl
+import mmap
 import os
 import random
 import shutil
 import stat
+import struct
 import sys
 import tempfile
 import time
@@ -89,6 +93,43 @@ def accesses(one, two):
         get(there)
         check(was_read(there), "a read after that does")
         check(was_read(here), "the mount that has set the time sees that read")
+
+
+def other_reads(one):
+    """A copy reads its source. O_NOATIME holds for directories, and F_SETFL sets and clears it."""
+    def read_with(before, after):
+        def read(path):
+            fd = os.open(path, os.O_RDONLY | before)
+            fcntl.fcntl(fd, fcntl.F_SETFL, after)
+            os.read(fd, 1)
+            os.close(fd)
+        return read
+
+    def copy(path):
+        with open(path, "rb") as source, open(f"{path}.copy", "wb") as target:
+            os.copy_file_range(source.fileno(), target.fileno(), 1 << 16)
+    for name, read, counts in (("set", read_with(0, os.O_NOATIME), False), ("cleared", read_with(os.O_NOATIME, 0), True),
+                               ("copied", copy, True)):
+        put(f"{one}/{name}", bytes(1 << 16))
+        read(f"{one}/{name}")
+        check(was_read(f"{one}/{name}") == counts, f"{name}: the time of access")
+    os.makedirs(f"{one}/unseen/name")
+    fd = os.open(f"{one}/unseen", os.O_RDONLY | os.O_NOATIME)
+    check(os.listdir(fd) == ["name"] and not was_read(f"{one}/unseen"), "a listing with O_NOATIME")
+    os.close(fd)
+
+
+def changes(one, two):
+    """A time that is set stands against earlier stores into a mapping. chown of nobody is a change."""
+    put(f"{one}/stored", bytes(10000))
+    with open(f"{one}/stored", "r+b") as file, mmap.mmap(file.fileno(), 0) as pages:
+        pages[0] = 1
+        os.utime(file.fileno(), (1000, 1000))
+    check([(get(f"{top}/stored")[0], os.stat(f"{top}/stored").st_mtime) for top in (one, two)] == [(1, 1000)] * 2,
+          "futimens after a store")
+    before = os.stat(f"{one}/stored").st_ctime_ns
+    os.chown(f"{one}/stored", -1, -1)
+    check(os.stat(f"{two}/stored").st_ctime_ns > before, "chown of nobody")
 
 
 def from_pages(one):
@@ -229,6 +270,28 @@ def removed(one, two):
             os.close(fd)
 
 
+def nameless(one, two):
+    """truncate(2) reaches an open file without a name by /proc. An old name does not lead there."""
+    for remover in (one, two):
+        put(f"{one}/nameless", bytes(100))
+        with open(f"{one}/nameless", "rb") as file:
+            os.unlink(f"{remover}/nameless")
+            fails(errno.ENOENT, os.truncate, f"{one}/nameless", 1)
+            os.truncate(f"/proc/self/fd/{file.fileno()}", 7)
+            check(os.fstat(file.fileno()).st_size == 7, "it is cut")
+
+
+def dots(one):
+    """A listing has the numbers of the directory and of its parent."""
+    os.makedirs(f"{one}/dots/inner")
+    for path in (f"{one}/dots", f"{one}/dots/inner"):
+        fd, entries = os.open(path, os.O_RDONLY), ctypes.create_string_buffer(4096)
+        check(ctypes.CDLL(None).getdents64(fd, entries, ctypes.c_size_t(len(entries))) > 0, "getdents64")
+        os.close(fd)
+        numbers = [struct.unpack_from("Q", entries, at)[0] for at in (0, 24)]
+        check(numbers == [os.stat(f"{path}/{name}").st_ino for name in (".", "..")], f"{path}: {numbers}")
+
+
 # ---- handles
 
 
@@ -293,12 +356,16 @@ def test():
     demo = Cluster(size="1G")
     with demo.second_mount() as other:
         accesses(demo.mnt, other)
+        other_reads(demo.mnt)
+        changes(demo.mnt, other)
         from_pages(demo.mnt)
         listings(demo.mnt, other)
         crowd(demo.mnt, other)
         quiet(demo, demo.mnt)
         counts(demo.mnt, other)
         removed(demo.mnt, other)
+        nameless(demo.mnt, other)
+        dots(demo.mnt)
         handles(demo, demo.mnt)
         numbers(demo, demo.mnt)
 

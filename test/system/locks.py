@@ -73,8 +73,8 @@ class Program:
             (fcntl.F_SETLKW if wait else fcntl.F_SETLK)
         fcntl.fcntl(self.fds[name], command, struct.pack(FLOCK, kind, 0, start, length, 0))
 
-    def do_getlock(self, name, kind, start=0, length=0):
-        answer = fcntl.fcntl(self.fds[name], fcntl.F_GETLK,
+    def do_getlock(self, name, kind, start=0, length=0, ofd=False):
+        answer = fcntl.fcntl(self.fds[name], OFD_GETLK if ofd else fcntl.F_GETLK,
                              struct.pack(FLOCK, kind, 0, start, length, 0))
         found, _, first, count, pid = struct.unpack(FLOCK, answer)
         return (found, first, count, pid)
@@ -212,6 +212,7 @@ def test_flock(paths):
     same(one("flock", "f", fcntl.LOCK_SH), 0, "flock shared")
     same(two("flock", "f", fcntl.LOCK_SH | fcntl.LOCK_NB), 0, "a second one")
     busy(two("flock", "f", fcntl.LOCK_EX | fcntl.LOCK_NB), "exclusive beside shared")
+    same(one("flock", "f", fcntl.LOCK_EX | fcntl.LOCK_NB), 0, "who was refused has lost his shared lock")
     same(two("lock", "f", WRITE), 0, "fcntl does not know of flock")
     same(one("flock", "f", fcntl.LOCK_UN), 0, "unlock")
     same(two("flock", "f", fcntl.LOCK_EX), 0, "exclusive alone")
@@ -221,6 +222,49 @@ def test_flock(paths):
     same(one.result(), 0, "flock after the other's close")
     for program in (one, two):
         program.kill()
+
+
+def test_queue(paths, daemon):
+    """Who is first in the queue, and takes no lock, does not keep the next one waiting."""
+    def comes_soon(what):
+        began = time.monotonic()
+        same(second.result(), 0, what)
+        check(time.monotonic() - began < 3, f"{what}: he had to ask by himself")
+    holder, first, second = programs([paths[0], paths[1], paths[1]])
+    same(holder("lock", "f", WRITE, 0, 11), 0, "the holder")
+    first.begin("lock", "f", WRITE, 0, 1, True)
+    check(first.waits(), "the first one did not wait")
+    os.kill(first.pid, signal.SIGUSR1)
+    same(first.result(), errno.EINTR, "he gives up")
+    for program, start in (first, 10), (second, 0):
+        program.begin("lock", "f", WRITE, start, 1, True)
+        check(program.waits(), "he did not wait")
+    same(holder("lock", "f", FREE, 0, 1), 0, "unlock")
+    comes_soon("behind one who waits for other bytes now")
+    same(holder("lock", "f", FREE), 0, "unlock all")
+    same(first.result(), 0, "the first one")
+    same(holder("lock", "f", WRITE, 20, 2), 0, "the holder again")
+    for program, length in (first, 2), (second, 1):
+        program.begin("lock", "f", WRITE, 20, length, True)
+        check(program.waits(), "he did not wait")
+    os.kill(daemon, signal.SIGSTOP)  # so the holder is faster than who is called
+    try:
+        same((holder("lock", "f", FREE), holder("lock", "f", WRITE, 21, 1)), (0, 0), "he takes a part again")
+    finally:
+        os.kill(daemon, signal.SIGCONT)
+    comes_soon("behind one who was called in vain")
+    for program in (holder, first, second):
+        program.kill()
+
+
+def test_own(path):
+    """F_OFD_GETLK with F_UNLCK asks for the caller's own lock, since Linux 6.5."""
+    one, = programs([path])
+    same(one("lock", "f", WRITE, 3, 5, False, True), 0, "lock")
+    found = one("getlock", "f", FREE, 4, 0, True)
+    if found != errno.EINVAL:
+        same((found, one("getlock", "f", FREE, 8, 0, True)[0]), ((WRITE, 3, 5, -1), FREE), "his own lock")
+    one.kill()
 
 
 def test_close(path, rounds=200):
@@ -578,6 +622,8 @@ def test():
                                ("interrupt", test_interrupt)):
                 say(f"{name}, {len(set(tops))} mounts")
                 part([f"{top}/{name}{len(set(tops))}" for top in tops])
+        test_queue([f"{top}/queue" for top in (other, demo.mnt)], demo.mount_pid())
+        test_own(f"{demo.mnt}/own")
         test_close(f"{demo.mnt}/close")
         test_exec_closes(demo)
         test_exec_writes(demo, other)

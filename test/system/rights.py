@@ -1,6 +1,10 @@
 # SPDX-License-Identifier: MIT
 """Two mounts, two users: who may open a file, judged by what is true now."""
+import ctypes
+import errno
+import multiprocessing
 import os
+import select
 import shutil
 import signal
 import struct
@@ -16,6 +20,9 @@ from cluster import CLAUDEFS, Cluster, as_user, check, note, read_text, run, wai
 STRANGER, MEMBER, TEAM = 61001, 61002, 61003
 ROUNDS = 60
 LEASE_S = 1.3  # then no server knows of it any more
+LIBC = ctypes.CDLL(None)
+PR_SET_DUMPABLE, PR_SET_KEEPCAPS, CLONE_NEWUSER, CAPABILITIES_3 = 4, 8, 0x10000000, 0x20080522
+CAP_CHOWN, CAP_FOWNER, CAP_FSETID = 1 << 0, 1 << 3, 1 << 4
 
 
 def put(path, text, mode=0o644):
@@ -265,6 +272,120 @@ def owners(a, b):
     check(counts == {"ok": len(names)}, f"new owners may call chmod: {counts}")
 
 
+def error_of(call):
+    try:
+        call()
+    except OSError as error:
+        return errno.errorcode[error.errno]
+    return "ok"
+
+
+def become(uid, groups=(), capabilities=0):
+    check(LIBC.prctl(PR_SET_KEEPCAPS, 1, 0, 0, 0) == 0, "prctl")
+    os.setgroups(groups)
+    os.setgid(uid)
+    os.setuid(uid)
+    sets = struct.pack("6I", capabilities, capabilities, 0, 0, 0, 0)
+    check(LIBC.capset(struct.pack("Ii", CAPABILITIES_3, 0), sets) == 0, "capset")
+
+
+def become_root_within():
+    """Anybody may have all capabilities in a user namespace of his own. It has only his numbers."""
+    become(STRANGER)
+    check(LIBC.prctl(PR_SET_DUMPABLE, 1, 0, 0, 0) == 0 and LIBC.unshare(CLONE_NEWUSER) == 0, "unshare")
+    for name, text in ("setgroups", "deny"), ("uid_map", f"0 {STRANGER} 1"), ("gid_map", f"0 {STRANGER} 1"):
+        with open(f"/proc/self/{name}", "w") as file:
+            file.write(text)
+
+
+def outcome(enter, call):
+    """The errno of a call in a process of its own, which enter() has made somebody's."""
+    def work():
+        enter()
+        return {"said": error_of(call)}
+    return as_user(0, [], work)()["said"]
+
+
+def former_owners(a, b):
+    """A kernel goes by the owner that it heard of last. Who has lost a file by the other mount must not go on by a descriptor."""
+    calls = {"chmod": lambda fd: os.chmod(f"/proc/self/fd/{fd}", 0o4777), "fchmod": lambda fd: os.fchmod(fd, 0o4777),
+             "fchown": lambda fd: os.fchown(fd, -1, os.getgid()), "futimens": lambda fd: os.utime(fd, (1, 1)),
+             "set list": lambda fd: os.setxattr(fd, "system.posix_acl_access", acl((1, 7, 0), (4, 7, 0), (16, 7, 0), (32, 7, 0))),
+             "remove list": lambda fd: os.removexattr(fd, "system.posix_acl_access")}
+    users = {"user": lambda: become(STRANGER)}
+    if subprocess.run(["unshare", "--user", "true"], user=STRANGER, check=False).returncode == 0:
+        users["root within"] = become_root_within
+
+    def given_away(name, make, uid, gid):
+        make(f"{a}/{name}", 0o755)
+        os.chown(f"{a}/{name}", STRANGER, STRANGER)
+        fd = os.open(f"{a}/{name}", os.O_RDONLY)
+        os.chown(f"{b}/{name}", uid, gid)
+        return fd
+    wrong = []
+    for who, enter in users.items():
+        for make in (os.mknod, os.mkdir):
+            for what, call in calls.items():
+                name = f"former {who} {make.__name__} {what}"
+                fd = given_away(name, make, 0, 0)
+                before = os.stat(f"{b}/{name}")
+                if outcome(enter, lambda: call(fd)) != "EPERM" or os.stat(f"{b}/{name}") != before:
+                    wrong.append(name)
+                os.close(fd)
+        fd = given_away(f"former group {who}", os.mknod, -1, TEAM)
+        if outcome(enter, lambda: os.fchmod(fd, 0o2755)) != "ok" or os.fstat(fd).st_mode & 0o7777 != 0o755:
+            wrong.append(f"former group {who}")
+        os.close(fd)
+    check(not wrong, f"these went by the former owner: {wrong}")
+
+
+def entitled(a):
+    """Servers know neither capabilities nor further groups. Who has them gets his way."""
+    def mode():
+        return os.stat(path).st_mode & 0o7777
+    os.mkdir(f"{a}/entitled")
+    os.chown(f"{a}/entitled", 0, TEAM)
+    os.chmod(f"{a}/entitled", 0o2777)
+    path = f"{a}/entitled/file"
+    member = lambda: become(MEMBER, [*range(1, 50), TEAM])
+    check(outcome(lambda: become(MEMBER, [TEAM]), lambda: (os.umask(0), os.mknod(path, 0o2775))) == "ok" and mode() == 0o2775,
+          f"a member makes a program of the team: {mode():o}")
+    check(outcome(member, lambda: os.chmod(path, 0o2777)) == "ok" and mode() == 0o2777, f"and changes its mode: {mode():o}")
+    check(outcome(lambda: become(STRANGER, [], CAP_FOWNER | CAP_FSETID), lambda: os.chmod(path, 0o6777)) == "ok" and mode() == 0o6777,
+          f"CAP_FOWNER and CAP_FSETID: {mode():o}")
+    check(outcome(lambda: become(STRANGER, [], CAP_FSETID), lambda: os.posix_fallocate(os.open(path, os.O_WRONLY), 0, 9)) == "ok" and
+          mode() == 0o6777, f"fallocate with CAP_FSETID: {mode():o}")
+    os.chmod(path, 0o644)
+    check(outcome(lambda: become(STRANGER, [], CAP_CHOWN), lambda: os.chown(path, 7, 7)) == "ok" and os.stat(path).st_uid == 7, "CAP_CHOWN")
+
+
+def shared_writes(a, b):
+    """Two mounts share the write lease. A write that also asks a server must not wait for the recall that waits for it."""
+    def write(path, flags):
+        become(STRANGER)
+        fd = os.open(path, os.O_WRONLY | flags)
+        for _ in range(ROUNDS):
+            os.pwrite(fd, b"y", 0)
+    for name, mode, flags, arms in (("set-gid", 0o2666, 0, False), ("armed", 0o666, 0, True), ("sync", 0o666, os.O_SYNC, False)):
+        put(f"{a}/{name}", "x" * 10000)
+        os.chown(f"{a}/{name}", 0, STRANGER)
+        os.chmod(f"{a}/{name}", mode)
+        writers = [multiprocessing.Process(target=write, args=(f"{top}/{name}", flags)) for top in (a, b)]
+        fd = os.open(f"{a}/{name}", os.O_WRONLY)
+        os.pwrite(fd, b"x", 0)
+        for writer in writers:
+            writer.start()
+        end = time.monotonic() + 20
+        for writer in writers:
+            while not select.select([writer.sentinel], [], [], 0.002)[0] and time.monotonic() < end:
+                os.chmod(f"{a}/{name}", 0o4666) if arms else os.stat(f"{a}/{name}")
+        check(time.monotonic() < end, f"{name}: the writes stand still")
+        for writer in writers:
+            writer.join()
+            check(writer.exitcode == 0, f"{name}: a writer has failed")
+        os.close(fd)
+
+
 def replaced(a, b):
     """A name that is always there can always be opened."""
     put(f"{a}/config", "0" * 3000)
@@ -363,6 +484,9 @@ def test():
         moved_lists(demo, other)
         open_lists(demo, other)
         owners(demo.mnt, other)
+        former_owners(demo.mnt, other)
+        entitled(demo.mnt)
+        shared_writes(demo.mnt, other)
         replaced(demo.mnt, other)
         without_kernel(demo, demo.mnt)
         privilege(demo.mnt)

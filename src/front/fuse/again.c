@@ -104,6 +104,11 @@ uint64_t fuse_judged_age_ns(const struct fuse_request *request)
     return env_now_ns() - told_ns + 1;
 }
 
+bool fuse_is_second_try(const struct fuse_request *request)
+{
+    return again_find(request) != NULL;
+}
+
 bool fuse_is_held(const struct fuse_request *request)
 {
     return hold_find(request) != NULL;

@@ -36,6 +36,8 @@ uint64_t fuse_judged_age_ns(const struct fuse_request *request);
 /* client_lookup for a LOOKUP. In a second try the file stays there until the thread opens it. */
 may_yield must_check int fuse_lookup(struct fuse_request *request, const struct client_place *place,
                                      struct wire_attr *ret_attr);
+/* Has the request's thread just had ESTALE? It has looked all names up again then. */
+bool fuse_is_second_try(const struct fuse_request *request);
 /* Is the request's inode held for its thread? */
 bool fuse_is_held(const struct fuse_request *request);
 /* The thread's try has come to its end. */

@@ -13,6 +13,7 @@
 #include "client/client_quota.h"
 #include "format/metric.h"
 #include "front/fuse/metrics.h"
+#include "front/fuse/owner.h"
 #include "front/fuse/tail.h"
 #include "front/fuse/visit.h"
 
@@ -229,18 +230,43 @@ static void setattr_decode(const struct fuse_setattr_in *in, struct client_setat
     *ret_set = set;
 }
 
-/* chown(2) of nobody to nobody takes away set-id bits. The kernel then sends a request that sets
- * nothing (fuse_setattr). It sends the same for others who may not: they change nothing. */
-static may_yield bool is_empty_chown(const struct fuse_request *request,
-                                     const struct fuse_setattr_in *in)
+/* chown(2) of nobody to nobody takes away set-id bits, and is a change. The kernel then sends a
+ * request that sets nothing (fuse_setattr). It sends the same for others who may not, and before a
+ * write that takes these bits: they change nothing. */
+static may_yield void take_empty_chown(const struct fuse_request *request,
+                                       struct client_setattr *set)
 {
     struct wire_attr attr;
-    if (in->valid & ~(FATTR_FH | FATTR_LOCKOWNER))
-        return false;
-    uint32_t uid = fuse_caller_uid(request);
-    return client_getattr(request->front->client, &request->cred, request->head.nodeid, &attr) ==
-               0 &&
-           (uid == 0 || uid == attr.uid);
+    const uint32_t uid = fuse_caller_uid(request);
+    if (client_getattr(request->front->client, &request->cred, request->head.nodeid, &attr) < 0 ||
+        (uid != 0 && uid != attr.uid))
+        return;
+    fuse_caller_disarms(request, set);
+    set->valid |= attr.flags & ATTR_FIXED ? 0 : CLIENT_TOUCH;
+}
+
+/* truncate(2) is judged like an open. Only a second try may reach a file without a name: that of
+ * the first may have been old. */
+static void take_truncate(struct fuse_request *request)
+{
+    const bool is_meant =
+        fuse_is_second_try(request) && client_is_open(request->front->client, request->head.nodeid);
+    request->cred.access = META_WRITES | META_BY_PROGRAM | (is_meant ? META_STAYS : 0);
+    request->cred.judged_age_ns = fuse_judged_age_ns(request);
+}
+
+static may_yield int set_attr(struct fuse_request *request, const struct client_setattr *set,
+                              struct wire_attr *ret_attr)
+{
+    struct client *client = request->front->client;
+    const uint64_t ino = request->head.nodeid;
+    const uint32_t capability = set->valid & (META_SET_UID | META_SET_GID) ? CAP_CHOWN : CAP_FOWNER;
+    if (!(set->valid & META_SET_SIZE))
+        fuse_owner_claim(request, set->valid & META_SET_MODE ? set->mode : 0);
+    int result = client_setattr(client, &request->cred, ino, set, ret_attr);
+    if (fuse_owner_stands_in(request, result, capability))
+        result = client_setattr(client, &request->cred, ino, set, ret_attr);
+    return result;
 }
 
 /* Only this mount still has a removed inode. */
@@ -304,18 +330,21 @@ int fuse_op_setattr(struct fuse_request *request)
         return result;
     fuse_latch_passed(request, request->head.nodeid);
     setattr_decode(&in, &set);
-    if ((in.valid & FATTR_KILL_SUIDGID) || is_empty_chown(request, &in))
+    if (in.valid & FATTR_KILL_SUIDGID)
         fuse_caller_disarms(request, &set);
-    if ((in.valid & FATTR_SIZE) && !(in.valid & FATTR_FH)) { /* truncate(2), by name */
-        request->cred.access = META_WRITES | META_BY_PROGRAM;
-        request->cred.judged_age_ns = fuse_judged_age_ns(request);
-    }
+    if (!(in.valid & ~(FATTR_FH | FATTR_LOCKOWNER)))
+        take_empty_chown(request, &set);
+    if ((in.valid & FATTR_SIZE) && !(in.valid & FATTR_FH))
+        take_truncate(request);
+    /* A later writeback of what was stored into a mapping would set the time again. */
+    if ((set.valid & (META_SET_MTIME | META_SET_SIZE)) == META_SET_MTIME &&
+        client_stores_alone(request->front->client, request->head.nodeid))
+        fuse_forget_pages(request, request->head.nodeid, 0, 0);
     list_init(&tail.link);
     result = in.valid & FATTR_SIZE ? fuse_tail_before_cut(request, in.size, &tail) : 0;
     fuse_forget_attr(request, request->head.nodeid); /* other mounts may see the new ones first */
     if (result == 0)
-        result = client_setattr(request->front->client, &request->cred, request->head.nodeid, &set,
-                                &attr);
+        result = set_attr(request, &set, &attr);
     fuse_again_end(request);
     if (result == -ESTALE)
         result = set_remains(request, &set, &attr);
@@ -518,6 +547,26 @@ static may_yield int reply_changed(struct fuse_request *request, int result)
     return fuse_reply(request, NULL, 0);
 }
 
+/* value: NULL to remove it. Only the owner may change an ACL. */
+static may_yield int change_xattr(struct fuse_request *request, struct slice name,
+                                  const struct slice *value, uint32_t flags)
+{
+    struct client *client = request->front->client;
+    const uint64_t ino = request->head.nodeid;
+    int result = xattr_check_change(request, name);
+    if (result < 0)
+        return result;
+    if (flag_of(name) & (ATTR_ACL | ATTR_ACL_NEW))
+        fuse_owner_claim(request, 0);
+    for (uint32_t tries = 0; tries < 2; tries++) {
+        result = value ? client_setxattr(client, &request->cred, ino, name, *value, flags)
+                       : client_removexattr(client, &request->cred, ino, name);
+        if (!fuse_owner_stands_in(request, result, CAP_FOWNER))
+            break;
+    }
+    return reply_changed(request, result);
+}
+
 int fuse_op_setxattr(struct fuse_request *request)
 {
     struct fuse_setxattr_in in = {0};
@@ -531,9 +580,6 @@ int fuse_op_setxattr(struct fuse_request *request)
     const void *value = reader_take(&request->args, in.size);
     if (!value && in.size)
         return -EPROTO;
-    result = xattr_check_change(request, name);
-    if (result < 0)
-        return result;
     uint32_t flags = 0;
     if (in.flags & XATTR_CREATE)
         flags |= META_XATTR_CREATE;
@@ -541,9 +587,8 @@ int fuse_op_setxattr(struct fuse_request *request)
         flags |= META_XATTR_REPLACE;
     if (in.setxattr_flags & 1)
         flags |= META_KILL_SGID;
-    result = client_setxattr(request->front->client, &request->cred, request->head.nodeid, name,
-                             slice_of(value, in.size), flags);
-    return reply_changed(request, result);
+    const struct slice bytes = slice_of(value, in.size);
+    return change_xattr(request, name, &bytes, flags);
 }
 
 int fuse_op_removexattr(struct fuse_request *request)
@@ -553,11 +598,5 @@ int fuse_op_removexattr(struct fuse_request *request)
     if (result < 0)
         return result;
     struct fuse_visit *visit = fuse_visit_of(request, name);
-    if (visit)
-        return fuse_visit_stay(request, visit);
-    result = xattr_check_change(request, name);
-    if (result < 0)
-        return result;
-    result = client_removexattr(request->front->client, &request->cred, request->head.nodeid, name);
-    return reply_changed(request, result);
+    return visit ? fuse_visit_stay(request, visit) : change_xattr(request, name, NULL, 0);
 }

@@ -9,8 +9,9 @@
  * The kernel takes 25 names at a time, or 200 since Linux 6.16. Servers are asked for just that
  * many at first: the program may only want to know whether there is a name. If it reads on, they
  * are asked for full pages, and the rest of a page waits here while its lease lasts. */
-#include "front/fuse/fuse_internal.h"
+#include "front/fuse/root.h"
 
+#include <fcntl.h>
 #include <string.h>
 #include <sys/stat.h>
 
@@ -25,6 +26,7 @@ struct listing {
     struct writer writer;
     uint64_t next; /* offset behind the last entry */
     bool plus;
+    bool quiet; /* O_NOATIME */
     bool full;
     bool at_end; /* the directory has no more */
 };
@@ -70,14 +72,21 @@ static bool listing_add(struct listing *listing, const struct client_dirent *ent
     return true;
 }
 
-static void listing_add_dots(struct listing *listing, const struct fuse_front *front, uint64_t dir,
-                             uint64_t *offset)
+/* Where the kernel has the directory, so that ".." is what stat(2) finds. */
+static uint64_t parent_of(const struct fuse_request *request)
+{
+    const struct fuse_inode *row = fuse_inode_find(request->front, request->node);
+    if (request->head.nodeid == client_root(request->front->client))
+        return request->head.nodeid;
+    return row && row->place.dir ? fuse_ino_of(request->front, row->place.dir)
+                                 : (uint64_t)INO_UNKNOWN;
+}
+
+static void listing_add_dots(struct listing *listing, uint64_t dir, uint64_t *offset)
 {
     struct client_dirent self = {.ino = dir, .mode = S_IFDIR, .name = slice_of(".", 1)};
     struct client_dirent parent = {
-        .ino = (uint64_t)INO_UNKNOWN, .mode = S_IFDIR, .name = slice_of("..", 2)};
-    if (dir == client_root(front->client))
-        parent.ino = dir;
+        .ino = parent_of(listing->request), .mode = S_IFDIR, .name = slice_of("..", 2)};
     if (*offset < FUSE_DIR_SELF && listing_add(listing, &self, FUSE_DIR_SELF))
         *offset = FUSE_DIR_SELF;
     if (*offset == FUSE_DIR_SELF && listing_add(listing, &parent, FUSE_DIR_PARENT))
@@ -107,11 +116,12 @@ static may_yield int listing_fill(struct listing *listing, uint64_t offset,
 {
     struct fuse_request *request = listing->request;
     const uint64_t dir = request->head.nodeid;
-    listing_add_dots(listing, request->front, dir, &offset);
+    listing_add_dots(listing, dir, &offset);
     struct client_readdir what = {
         .dir = dir,
         .cookie = offset - MIN(offset, (uint64_t)FUSE_DIR_FIRST),
         .want_attr = listing->plus,
+        .quiet = listing->quiet,
     };
     const size_t before = writer_bytes(&listing->writer);
     const bool goes_on = client_dir_resume(page);
@@ -174,7 +184,7 @@ static may_yield int list(struct fuse_request *request, bool plus)
         return fuse_reply(request, NULL, 0);
     uint32_t room = MIN(in.size, (uint32_t)WIRE_BODY_MAX);
     struct buf *buf = buf_new(room);
-    struct listing listing = {.request = request, .plus = plus};
+    struct listing listing = {.request = request, .plus = plus, .quiet = in.flags & O_NOATIME};
     writer_init(&listing.writer, buf->data, room);
     const struct file_time before = client_access_time(front->client, request->head.nodeid);
     result = listing_fill(&listing, in.offset, &rest.page);

@@ -4,12 +4,14 @@
 #include "front/fuse/patience.h"
 
 #include <fcntl.h>
+#include <linux/capability.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
 #include "base/assert.h"
 #include "base/plant.h"
+#include "front/fuse/owner.h"
 #include "front/fuse/share.h"
 #include "front/fuse/tail.h"
 #include "front/fuse/visit.h"
@@ -112,8 +114,7 @@ static void open_encode(const struct fuse_request *request, struct client_file *
     }
     share_opened(front->share, file);
     fuse_acl_watch(front, client_file_ino(file));
-    if (flags & O_NOATIME)
-        client_file_quiet(file);
+    client_file_quiet(file, flags & O_NOATIME);
     if (client_pages_same(file) && (mode != O_RDONLY || !reads_again(request, file)))
         ret_open->open_flags |= FOPEN_KEEP_CACHE;
     struct fuse_handle *row = fuse_handle_row(&front->handles, ret_open->fh);
@@ -271,6 +272,7 @@ int fuse_op_create(struct fuse_request *request)
         result = fuse_find_label(request->extensions, &request->cred.label);
     request->cred.access = access_of(in.flags);
     request->cred.umask = in.umask;
+    fuse_owner_makes(request, in.mode);
     if (result == 0)
         result = client_create(request->front->client, &request->cred, &place,
                                S_IFREG | (in.mode & 07777), in.flags & O_EXCL, &file);
@@ -295,6 +297,7 @@ int fuse_op_tmpfile(struct fuse_request *request)
         return result;
     request->cred.access = access_of(in.flags);
     request->cred.umask = in.umask;
+    fuse_owner_makes(request, in.mode);
     result = client_tmpfile(request->front->client, &request->cred, request->head.nodeid,
                             in.mode & 07777, &file);
     return result < 0 ? result : reply_created(request, &in, file);
@@ -383,7 +386,8 @@ int fuse_op_read(struct fuse_request *request)
         return result;
     if (in.size > FUSE_IO_MAX)
         return -EINVAL;
-    if (!(in.read_flags & FUSE_READ_LOCKOWNER)) /* only a direct read names one */
+    client_file_quiet(file, in.flags & O_NOATIME); /* F_SETFL may have changed it */
+    if (!(in.read_flags & FUSE_READ_LOCKOWNER))    /* only a direct read names one */
         client_pages_read(file);
     fuse_passage_begin(request, &passage, FUSE_PASS_READ, in.offset,
                        (struct slice){.bytes = in.size});
@@ -546,6 +550,20 @@ static may_yield int refuse_page(struct fuse_request *request, const struct fuse
     return result;
 }
 
+/* The write may have brought news: another mount has given the file privileges (P4 in
+ * client/posix.c). All this asks servers, and may wait for a recall of a shared write lease. So it
+ * comes before client_pages_use, for which that recall would wait. */
+static may_yield int follow_write(struct fuse_request *request, struct client_file *file,
+                                  const struct fuse_write_in *in)
+{
+    int result = in->write_flags & FUSE_WRITE_KILL_SUIDGID ? kill_privilege(request, file) : 0;
+    if (result == 0 && !(in->write_flags & FUSE_WRITE_CACHE))
+        result = drop_capability(request, file);
+    if (result == 0 && is_sync(request, in) && !PLANT(FUSE_DIRECT_VOLATILE))
+        result = (in->flags & O_SYNC) == O_SYNC ? client_fsync(file) : client_fdatasync(file);
+    return result;
+}
+
 static may_yield int serve_write(struct fuse_request *request, struct client_file *file,
                                  struct fuse_write_in in, const uint8_t *bytes,
                                  struct fuse_passage *passage)
@@ -563,24 +581,17 @@ static may_yield int serve_write(struct fuse_request *request, struct client_fil
                                 ? UINT64_MAX
                                 : fuse_tail_zeroed(request->front, request->head.nodeid);
     result = write_data(request, file, &in, data);
-    if (result >= 0 && is_direct(file, &in)) /* it may bring news: another mount gave it one */
-        result = drop_capability(request, file);
+    const bool written = result >= 0, misplaced = written && is_misplaced(file, &in);
+    if (written)
+        result = follow_write(request, file, &in);
     bool kept = client_file_used(file) != CLIENT_USE_DIRECT; /* by the kernel */
-    bool misplaced = result >= 0 && is_misplaced(file, &in);
     /* Before any drop: it may wait for a read that needs our lease (H5 of client/held.c). */
     struct client_inode *pages = client_pages_use(file);
     fuse_tail_mend(request, &in, zeroed);
     if (misplaced)
         drop_misplaced(request, &in);
-    const bool doubts =
-        by_pages && result >= 0 && !misplaced && fuse_passage_mend(request, passage);
+    const bool doubts = by_pages && written && !misplaced && fuse_passage_mend(request, passage);
     fuse_passage_end(request->front, passage);
-    if (result >= 0 && (in.write_flags & FUSE_WRITE_KILL_SUIDGID)) /* P4 in client/posix.c */
-        result = kill_privilege(request, file);
-    if (result >= 0 && by_pages)
-        result = drop_capability(request, file);
-    if (result >= 0 && is_sync(request, &in) && !PLANT(FUSE_DIRECT_VOLATILE))
-        result = (in.flags & O_SYNC) == O_SYNC ? client_fsync(file) : client_fdatasync(file);
     if (result >= 0 && !request->replied) {
         fuse_note_end(request->front, request->head.nodeid, in.offset + in.size);
         result = fuse_reply_written(request, in.size);
@@ -663,7 +674,11 @@ int fuse_op_fsync(struct fuse_request *request)
 /* As by a write, but the kernel does not say so. */
 static may_yield int kill_as_by_write(struct fuse_request *request, struct client_file *file)
 {
-    return fuse_caller_uid(request) != 0 ? kill_privilege(request, file) : 0;
+    struct wire_attr attr;
+    client_file_attr(file, &attr);
+    const bool keeps = !(attr.mode & (S_ISUID | S_ISGID)) || fuse_caller_uid(request) == 0 ||
+                       fuse_caller_can(request, CAP_FSETID, &attr);
+    return keeps ? 0 : kill_privilege(request, file);
 }
 
 static may_yield void secure_tail(struct fuse_request *request, const struct client_file *file,

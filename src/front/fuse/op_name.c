@@ -6,6 +6,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "front/fuse/owner.h"
 #include "front/fuse/tail.h"
 #include "front/fuse/visit.h"
 
@@ -127,9 +128,10 @@ int fuse_op_mknod(struct fuse_request *request)
     int result = fuse_take(request, &in, sizeof in);
     if (result == 0)
         result = take_new(request, in.umask, &place);
-    if (result == 0)
-        result =
-            client_mknod(request->front->client, &request->cred, &place, in.mode, in.rdev, &attr);
+    if (result < 0)
+        return result;
+    fuse_owner_makes(request, in.mode);
+    result = client_mknod(request->front->client, &request->cred, &place, in.mode, in.rdev, &attr);
     return reply_made(request, &place, &attr, result);
 }
 

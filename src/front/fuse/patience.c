@@ -139,22 +139,21 @@ bool fuse_caller_status(const struct fuse_request *request, char text[FUSE_CALLE
     return fuse_thread_read(request->head.pid, "status", text);
 }
 
-/* told: by the kernel. row: of /proc/PID/status; the last of its four numbers is for files. */
-static uint32_t caller_id(const struct fuse_request *request, uint32_t told, const char *row)
+uint32_t fuse_status_id(const char *text, const char *row)
 {
-    char text[FUSE_CALLER_TEXT];
-    uint32_t id = told;
-    if (id != FUSE_ID_UNKNOWN || !fuse_caller_status(request, text))
-        return id;
+    uint32_t id = FUSE_ID_UNKNOWN;
     const char *line = strstr(text, row);
-    if (line)
+    if (line) /* the last of four is for files */
         (void)sscanf(line + strlen(row), "%*u %*u %*u %u", &id);
     return id;
 }
 
 uint32_t fuse_caller_uid(const struct fuse_request *request)
 {
-    return caller_id(request, request->head.uid, "\nUid:");
+    char text[FUSE_CALLER_TEXT];
+    if (request->head.uid != FUSE_ID_UNKNOWN || !fuse_caller_status(request, text))
+        return request->head.uid;
+    return fuse_status_id(text, "\nUid:");
 }
 
 uint32_t fuse_caller_groups(const struct fuse_request *request, uint32_t groups[META_GROUPS_MAX])
@@ -181,24 +180,6 @@ uint64_t fuse_status_mask(const char *text, const char *name)
     while (line && (line == text || line[-1] != '\n')) /* the thread's name may hold anything */
         line = strstr(line + 1, name);
     return line ? strtoull(line + strlen(name), NULL, 16) : 0;
-}
-
-static bool is_outsider(const void *caller, uint32_t gid)
-{
-    const struct fuse_request *request = caller;
-    uint32_t groups[META_GROUPS_MAX];
-    for (uint32_t i = fuse_caller_groups(request, groups); i-- > 0;) {
-        if (groups[i] == gid)
-            return false;
-    }
-    return caller_id(request, request->head.gid, "\nGid:") != gid && fuse_caller_uid(request) != 0;
-}
-
-void fuse_caller_disarms(const struct fuse_request *request, struct client_setattr *set)
-{
-    set->valid |= CLIENT_KILL_PRIV;
-    set->is_outsider = is_outsider;
-    set->caller = request;
 }
 
 static uint64_t bit(int signo)

@@ -51,11 +51,11 @@ bool fuse_thread_may_be_visitor(const struct fuse_request *request);
 uint32_t fuse_caller_uid(const struct fuse_request *request);
 /* His other groups, of which the kernel never tells. Returns how many; 0 if he is not known. */
 uint32_t fuse_caller_groups(const struct fuse_request *request, uint32_t groups[META_GROUPS_MAX]);
-/* Let set take the set-id bits away, as a write by the caller does. */
-void fuse_caller_disarms(const struct fuse_request *request, struct client_setattr *set);
 /* /proc/PID/status of the calling thread; false: it cannot be seen. And a row of it, in
  * hexadecimal. */
 bool fuse_caller_status(const struct fuse_request *request, char text[FUSE_CALLER_TEXT]);
 uint64_t fuse_status_mask(const char *text, const char *name);
+/* The number for files in its row "\nUid:" or "\nGid:". FUSE_ID_UNKNOWN: there is none. */
+uint32_t fuse_status_id(const char *text, const char *row);
 
 #endif

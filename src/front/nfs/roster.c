@@ -157,7 +157,8 @@ static may_yield int scan(struct nfs_gateway *gateway, const char *kinds, visit_
     struct client_dirent dirent;
     int unread = 0;
     while (!page.eof) {
-        const struct client_readdir what = {client_root(client), page.cookie, PAGE_BYTES, false};
+        const struct client_readdir what = {
+            .dir = client_root(client), .cookie = page.cookie, .bytes = PAGE_BYTES};
         const int result = client_readdir(client, &root, &what, &page);
         if (result < 0)
             return result;
