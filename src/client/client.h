@@ -63,7 +63,7 @@ struct client_cred {
     const uint32_t *groups;
     uint32_t group_count; /* <= META_GROUPS_MAX */
     bool checked;
-    bool as_owner; /* beside checked: attributes and ACLs change only if uid is the owner */
+    bool as_owner; /* beside checked: what only an owner may do is judged by uid and gid */
     /* What an open asks for: META_READS, _WRITES, _APPENDS (beside _WRITES), _EXECS, _STAYS; 0:
      * reading and writing. With META_WRITES, the server checks a truncation like an open. With
      * META_STAYS beside it, that may be of a file that has lost its names.
@@ -84,6 +84,11 @@ struct client_cred {
     uint64_t judged_age_ns; /* of the attributes by which the kernel judged; 0: it did not */
     uint64_t stale_ns; /* a walk may use answers that are so old (relaxed.c); not for changes */
 };
+
+static inline uint32_t client_owner_flag(const struct client_cred *cred)
+{
+    return cred && cred->as_owner ? META_AS_OWNER : 0;
+}
 
 struct client_stats {
     uint64_t calls;   /* RPCs sent */

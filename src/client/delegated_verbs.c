@@ -299,13 +299,21 @@ static int link_file(struct verb *verb)
     return 0;
 }
 
+/* Would the server have to judge a name in a sticky directory? */
+static bool is_protected(const struct verb *verb, const struct image_dir *dir,
+                         const struct image_inode *inode)
+{
+    return (verb->req->flags & META_AS_OWNER) && (dir->inode.attr.mode & S_ISVTX) &&
+           verb->req->uid != dir->inode.attr.uid && verb->req->uid != inode->attr.uid;
+}
+
 static int remove_name(struct verb *verb)
 {
     const bool of_dir = verb->meta->type == RPC_RMDIR;
     if (!verb->name)
         return -ENOENT;
     struct image_inode *inode = victim_of(verb, verb->name);
-    if (!inode || image_is_dir(inode) != of_dir)
+    if (!inode || image_is_dir(inode) != of_dir || is_protected(verb, verb->dir, inode))
         return DELEGATED_ASK;
     if (of_dir && !list_empty(&inode->home->names))
         return -ENOTEMPTY;
@@ -334,6 +342,8 @@ static int rename_file(struct verb *verb)
     if (!moved || !is_beside(to, moved->home) || moved == target ||
         (taken && (!target || image_is_dir(target))) ||
         (image_is_dir(moved) && (to != verb->dir || taken || moved->home->passing)))
+        return DELEGATED_ASK;
+    if (is_protected(verb, verb->dir, moved) || (target && is_protected(verb, to, target)))
         return DELEGATED_ASK;
     step_at(verb, target);
     verb->step.named2 = taken ? taken->ino : 0;
@@ -366,15 +376,17 @@ static int setattr(struct verb *verb)
         ((req->valid & META_SET_GID) && req->gid2 == MAP_ID_NONE))
         return DELEGATED_ASK;
     if ((req->flags & META_AS_OWNER) &&
-        (req->uid != attr->uid || (wire_mode_lends_group(req->mode) && req->gid != attr->gid)))
+        (req->uid != attr->uid || ((req->mode & S_ISGID) && req->gid != attr->gid)))
         return DELEGATED_ASK;
     step_at(verb, verb->inode);
     attr->uid = req->valid & META_SET_UID ? req->uid2 : attr->uid;
     attr->gid = req->valid & META_SET_GID ? req->gid2 : attr->gid;
     if ((req->valid & (META_SET_UID | META_SET_GID)) && !S_ISDIR(attr->mode))
         attr->mode = wire_mode_unprivileged(attr->mode);
+    if (req->flags & META_DISARMS) /* a step has no such flag */
+        verb->step.req.mode = wire_mode_disarmed(attr->mode, req->mode) & 07777;
     if (req->valid & META_SET_MODE)
-        attr->mode = (attr->mode & S_IFMT) | (req->mode & 07777);
+        attr->mode = (attr->mode & S_IFMT) | (verb->step.req.mode & 07777);
     if (req->valid & (META_SET_ATIME | META_SET_ATIME_NOW))
         attr->atime = req->valid & META_SET_ATIME_NOW ? now : req->atime;
     touch(verb, verb->inode);

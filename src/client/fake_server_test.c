@@ -255,7 +255,10 @@ static int remove_name(const struct question *q, struct answer *a)
     struct fake_name *row = name_find(q->req->ino, q->name);
     if (!row)
         return -ENOENT;
-    a->rep.attr = fake.inodes[row->ino];
+    struct wire_attr *inode = &fake.inodes[row->ino];
+    const bool has_others = q->type == RPC_UNLINK && inode->nlink > 1;
+    inode->nlink -= has_others;
+    a->rep.attr = has_others ? (struct wire_attr){0} : *inode;
     a->rep.attr.nlink = 0;
     a->attr = NULL;
     if (q->type == RPC_RMDIR)

@@ -213,8 +213,10 @@ static may_yield int find(struct client_inode *inode, uint64_t end, bool hole, u
     uint64_t at = *ret_at;
     bool again = true;
     while (again) {
-        struct map map = {
-            .client = inode->client, .attr = inode->attr, .cap = inode->reads, .from = at};
+        struct map map = {.client = inode->client,
+                          .attr = inode->attr,
+                          .cap = inode->reads.mac ? inode->reads : inode->writes,
+                          .from = at};
         int result = map_read(&map, end);
         if (result == 0)
             result = client_inode_refresh(inode);

@@ -4,6 +4,7 @@
 static may_yield int call_to_remove(struct client *client, const struct client_cred *cred,
                                     struct meta_call *meta)
 {
+    meta->req.flags |= client_owner_flag(cred);
     const int result = meta_call_plain(client, cred, meta);
     if (result == 0 && cred && cred->remains && attr_plausible(&meta->rep.attr)) {
         *cred->remains = meta->rep.attr;

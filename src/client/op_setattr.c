@@ -41,7 +41,8 @@ static may_yield int set_plain(struct client *client, const struct client_cred *
         .req =
             {
                 .ino = ino,
-                .flags = cred && cred->as_owner ? META_AS_OWNER : 0,
+                .flags =
+                    client_owner_flag(cred) | (set->valid & CLIENT_KILL_PRIV ? META_DISARMS : 0),
                 .valid = set->valid & SET_PLAIN,
                 .mode = set->mode,
                 .uid2 = set->uid,
@@ -80,8 +81,9 @@ static may_yield int setattr_locked(struct client *client, const struct client_c
                                     uint64_t ino, struct client_setattr *set,
                                     struct wire_attr *ret_attr)
 {
-    bool kill_priv = (set->valid & CLIENT_KILL_PRIV) && !(set->valid & META_SET_MODE);
-    int result = kill_priv ? add_kill_priv(client, ino, set) : 0;
+    if (set->valid & META_SET_MODE)
+        set->valid &= ~(uint32_t)CLIENT_KILL_PRIV;
+    int result = set->valid & CLIENT_KILL_PRIV ? add_kill_priv(client, ino, set) : 0;
     if (result == 0 && (set->valid & META_SET_SIZE))
         result = set_size(client, cred, ino, set->size, ret_attr);
     if (result == 0 && (set->valid & (SET_PLAIN | CLIENT_TOUCH)))

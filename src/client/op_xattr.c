@@ -43,7 +43,7 @@ int client_listxattr(struct client *client, const struct client_cred *cred, uint
 static may_yield int change(struct client *client, const struct client_cred *cred,
                             struct meta_call *meta)
 {
-    meta->req.flags |= cred && cred->as_owner ? META_AS_OWNER : 0;
+    meta->req.flags |= client_owner_flag(cred);
     const bool is_root = meta->req.ino == client->root.ino;
     struct wire_attr attr;
     known_change_begins(client, meta->req.ino);

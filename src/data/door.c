@@ -160,6 +160,8 @@ bool data_may_ask(const struct data_service *service, const struct rpc_request *
         return may_count(service, request);
     if (type == RPC_OBJ_MAP && body->cap.snapshot != 0)
         return false; /* it shows the file as it is now */
+    if (type == RPC_OBJ_MAP && has_right(service, request, &body->file, &body->cap, CAP_WRITES))
+        return true; /* a writer may seek holes, too */
     bool reads = type == RPC_OBJ_READ || type == RPC_OBJ_MAP || type == RPC_OBJ_WHERE;
     return has_right(service, request, &body->file, &body->cap, reads ? CAP_READS : CAP_WRITES) &&
            (type != RPC_OBJ_COPY ||

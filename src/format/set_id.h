@@ -20,4 +20,10 @@ static inline uint32_t wire_mode_unprivileged(uint32_t mode)
     return mode & ~(uint32_t)(wire_mode_lends_group(mode) ? S_ISUID | S_ISGID : S_ISUID);
 }
 
+/* The mode without the set-id bits that another one lacks (META_DISARMS). */
+static inline uint32_t wire_mode_disarmed(uint32_t mode, uint32_t like)
+{
+    return mode & (like | ~(uint32_t)(S_ISUID | S_ISGID));
+}
+
 #endif

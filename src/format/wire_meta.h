@@ -159,7 +159,8 @@ enum wire_meta_flags {
     META_LOCK_TAKES = 128,    /* with that, RANGE_FREE: in his other sessions, too */
     META_LOCK_RECLAIMS = 256, /* with that: -ENOENT unless he has the range already */
     META_BY_OWNER = 1 << 25,  /* OPEN, CREATE, TRUNCATE: the file's owner may, whatever its mode */
-    META_AS_OWNER = 1 << 24,  /* SETATTR, SETXATTR, REMOVEXATTR: see meta_cred.as_owner */
+    META_AS_OWNER = 1 << 24,  /* changes of attributes, removals of names: meta_cred.as_owner */
+    META_DISARMS = 2,         /* SETATTR: mode only says which set-id bits may stay */
     META_INSIDE = 1 << 27,    /* GROW: the bytes were written below the end of the file */
     META_YIELDS = 1 << 28,    /* rather -ERR_CROSSED than two clients that wait for each other */
     META_ASK = 1 << 26,       /* did this request happen? If not, it does not now: -ERR_CANCELED */

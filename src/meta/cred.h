@@ -22,7 +22,7 @@ struct meta_cred {
     uint32_t group_count;
     bool checked;
     /* Beside checked: the kernel may have gone by a former owner or group. So uid has to be the
-     * owner, and a program gets the set-group-id bit only if gid is its group. */
+     * owner, and an inode gets the set-group-id bit only if gid is its group. */
     bool as_owner;
 };
 

@@ -187,8 +187,10 @@ int op_acl_mode(struct meta_op *op, struct meta_txn *txn, struct txn_inode *inod
 static int set_access(struct meta_op *op, struct meta_txn *txn, struct txn_inode *inode,
                       const struct acl *acl)
 {
-    bool keeps = op->cred.checked ? !(op->req->flags & META_KILL_SGID)
-                                  : op->cred.uid == 0 || cred_in_group(&op->cred, inode->row.gid);
+    const bool is_member = op->cred.uid == 0 || cred_in_group(&op->cred, inode->row.gid);
+    const bool keeps = op->cred.checked
+                           ? !(op->req->flags & META_KILL_SGID) && (is_member || !op->cred.as_owner)
+                           : is_member;
     if (acl)
         inode->row.mode = acl_mode(acl, inode->row.mode) & ~(keeps ? 0u : (uint32_t)S_ISGID);
     return store(txn, inode, ACCESS, acl && !acl_is_plain(acl) ? acl : NULL);

@@ -14,8 +14,7 @@ enum {
 /* The bit that a caller outside the inode's group can neither set nor keep. 0: he is inside. */
 static uint32_t lost_by_outsider(const struct meta_op *op, const struct disk_inode *row)
 {
-    const bool is_doubted = op->cred.as_owner && (op->req->valid & META_SET_MODE) &&
-                            wire_mode_lends_group(op->req->mode);
+    const bool is_doubted = op->cred.as_owner && (op->req->valid & META_SET_MODE);
     const bool keeps = (op->cred.checked && !is_doubted) || op->cred.uid == 0 ||
                        cred_in_group(&op->cred, row->gid);
     return keeps ? 0 : S_ISGID;
@@ -25,7 +24,10 @@ static int set_mode(struct meta_op *op, struct disk_inode *row)
 {
     if (!cred_owns(&op->cred, row))
         return -EPERM;
-    row->mode = (row->mode & S_IFMT) | (op->req->mode & 07777 & ~lost_by_outsider(op, row));
+    if (op->req->flags & META_DISARMS)
+        row->mode = wire_mode_disarmed(row->mode, op->req->mode);
+    else
+        row->mode = (row->mode & S_IFMT) | (op->req->mode & 07777 & ~lost_by_outsider(op, row));
     return 0;
 }
 
@@ -94,7 +96,8 @@ may_yield int op_setattr(struct meta_op *op, struct meta_txn *txn)
         return -ERR_CORRUPT_WIRE;
     /* The holder of a write lease may not have sent its times yet. And he must hear of set-id bits,
      * because his next write takes them away (P4 in client/posix.c). */
-    const bool arms = (valid & META_SET_MODE) && (op->req->mode & (S_ISUID | S_ISGID));
+    const bool arms = (valid & META_SET_MODE) && !(op->req->flags & META_DISARMS) &&
+                      (op->req->mode & (S_ISUID | S_ISGID));
     int result = arms || (valid & (SET_TIMES | SET_TIMES_NOW))
                      ? writer_lock(op, txn, &inode)
                      : txn_inode(txn, op->req->ino, &inode);

@@ -3,10 +3,14 @@
 
 The matrix has calls by name. Here are descriptors and mappings that are older than the flag, bytes
 that were written a moment before it, and programs that copy and remove such files."""
+import fcntl
 import mmap
 import os
+import struct
 import subprocess
+import time
 
+import calls
 import cluster
 from cluster import Cluster, check, note, outcome, run
 
@@ -72,6 +76,18 @@ def programs(one, two):
     run("rm", "-r", top)
 
 
+def after_growth(top):
+    """The flag recalls the mount's write lease. That must not wait for the end of a call that has long ended."""
+    with open(f"{top}/grown", "w+b") as file:
+        os.pwrite(file.fileno(), bytes(18000), 0)
+        os.fsync(file.fileno())
+        os.ftruncate(file.fileno(), 50000)
+        began = time.monotonic()
+        fcntl.ioctl(file, calls.SETFLAGS, struct.pack("l", calls.IMMUTABLE))  # a new process would close the file
+        check(time.monotonic() < began + 4, "chattr +i after a growth has stood still")
+    chattr("-i", file.name)
+
+
 def test():
     with cluster.local() as top:
         wanted = [*open_before(top, top), *programs(top, top)]
@@ -80,6 +96,7 @@ def test():
         found = [*open_before(demo.mnt, other), *programs(other, demo.mnt)]
     for ours, theirs in zip(found, wanted, strict=True):
         check(ours == theirs, f"{ours}, but ext4 {theirs}")
+    after_growth(demo.mnt)
     note(f"{len(found)} answers are those of ext4")
 
 

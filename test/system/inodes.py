@@ -281,6 +281,14 @@ def nameless(one, two):
             check(os.fstat(file.fileno()).st_size == 7, "it is cut")
 
 
+def holes(one):
+    """Who may only write finds holes, too."""
+    fd = os.open(f"{one}/holes", os.O_WRONLY | os.O_CREAT)
+    os.pwrite(fd, b"x", 1 << 24)
+    check([os.lseek(fd, 0, whence) for whence in (os.SEEK_HOLE, os.SEEK_DATA)] == [0, 1 << 24], "lseek by a writer")
+    os.close(fd)
+
+
 def dots(one):
     """A listing has the numbers of the directory and of its parent."""
     os.makedirs(f"{one}/dots/inner")
@@ -365,6 +373,7 @@ def test():
         counts(demo.mnt, other)
         removed(demo.mnt, other)
         nameless(demo.mnt, other)
+        holes(demo.mnt)
         dots(demo.mnt)
         handles(demo, demo.mnt)
         numbers(demo, demo.mnt)

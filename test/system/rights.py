@@ -1,5 +1,6 @@
 # SPDX-License-Identifier: MIT
 """Two mounts, two users: who may open a file, judged by what is true now."""
+import concurrent.futures
 import ctypes
 import errno
 import multiprocessing
@@ -7,6 +8,7 @@ import os
 import select
 import shutil
 import signal
+import stat
 import struct
 import subprocess
 import sys
@@ -15,6 +17,7 @@ import threading
 import time
 
 import cluster
+from calls import CAN_READ_ALL
 from cluster import CLAUDEFS, Cluster, as_user, check, note, read_text, run, wait_for
 
 STRANGER, MEMBER, TEAM = 61001, 61002, 61003
@@ -316,9 +319,10 @@ def former_owners(a, b):
     if subprocess.run(["unshare", "--user", "true"], user=STRANGER, check=False).returncode == 0:
         users["root within"] = become_root_within
 
-    def given_away(name, make, uid, gid):
-        make(f"{a}/{name}", 0o755)
-        os.chown(f"{a}/{name}", STRANGER, STRANGER)
+    def given_away(name, make, uid, gid, mode=0o755, group=STRANGER):
+        make(f"{a}/{name}")
+        os.chown(f"{a}/{name}", STRANGER, group)
+        os.chmod(f"{a}/{name}", mode)
         fd = os.open(f"{a}/{name}", os.O_RDONLY)
         os.chown(f"{b}/{name}", uid, gid)
         return fd
@@ -332,11 +336,101 @@ def former_owners(a, b):
                 if outcome(enter, lambda: call(fd)) != "EPERM" or os.stat(f"{b}/{name}") != before:
                     wrong.append(name)
                 os.close(fd)
-        fd = given_away(f"former group {who}", os.mknod, -1, TEAM)
-        if outcome(enter, lambda: os.fchmod(fd, 0o2755)) != "ok" or os.fstat(fd).st_mode & 0o7777 != 0o755:
-            wrong.append(f"former group {who}")
+    users["crowded"] = lambda: become(STRANGER, range(4 * 10 ** 9, 4 * 10 ** 9 + 400))
+    for who, enter in users.items():
+        for what, make, call in (("file", os.mknod, lambda fd: os.fchmod(fd, 0o2755)), ("directory", os.mkdir, lambda fd: os.fchmod(fd, 0o2755)),
+                                 ("list", os.mknod, calls["set list"])):
+            fd = given_away(f"former group {who} {what}", make, -1, TEAM, 0o2745)
+            if outcome(enter, lambda: call(fd)) != "ok" or os.fstat(fd).st_mode & stat.S_ISGID:
+                wrong.append(f"former group {who} {what}")
+            os.close(fd)
+    fd = given_away("taken back", os.mknod, -1, 0, group=TEAM)
+    if outcome(users["user"], lambda: os.fchown(fd, -1, TEAM)) != "EPERM":
+        wrong.append("a group that he is not in")
+    os.close(fd)
+    others = [("touch", "user", "EACCES", os.utime),
+              ("setcap", "root within", "EPERM", lambda fd: os.setxattr(fd, "security.capability", CAN_READ_ALL))]
+    if read_text("/proc/sys/fs/protected_hardlinks").strip() == "1":
+        others.append(("link", "user", "EPERM", lambda fd: os.link(f"/proc/self/fd/{fd}", "link", src_dir_fd=own, dst_dir_fd=own)))
+    own = given_away("own", os.mkdir, -1, -1)
+    for what, who, error, call in others:
+        fd = given_away(f"former {what}", os.mknod, 0, 0, 0o4755)
+        if who in users and outcome(users[who], lambda: call(fd)) != error:
+            wrong.append(what)
         os.close(fd)
+    os.close(own)
     check(not wrong, f"these went by the former owner: {wrong}")
+
+
+def beside(work, rounds):
+    """How many of root's rounds went wrong, while a user did his work again and again."""
+    def again():
+        become(STRANGER)
+        while True:
+            error_of(work)
+    user = multiprocessing.Process(target=again)
+    user.start()
+    try:
+        wrong = sum(not rounds() for _ in range(2 * ROUNDS))
+        check(user.is_alive(), "the user is still at work")
+        return wrong
+    finally:
+        user.kill()
+        user.join()
+
+
+def sticky(a, b):
+    """A kernel judges a sticky directory by the file that it has found. Another mount puts one of root there."""
+    def user():
+        error_of(lambda: os.mknod(f"{a}/sticky/own"))
+        error_of(lambda: os.rename(f"{a}/sticky/own", f"{a}/sticky/name"))
+        os.unlink(f"{a}/sticky/name")
+
+    def root():
+        os.mknod(f"{b}/sticky/new")
+        os.rename(f"{b}/sticky/new", f"{b}/sticky/name")
+        return error_of(lambda: os.rename(f"{b}/sticky/name", f"{b}/sticky/back")) == "ok" and os.stat(f"{b}/sticky/back").st_uid == 0
+    os.mkdir(f"{a}/sticky")
+    os.chmod(f"{a}/sticky", 0o1777)
+    wrong = beside(user, root)
+    check(wrong == 0, f"a user has removed {wrong} files of root from a sticky directory")
+    for name, uid in ("one", 7), ("two", 8), ("three", 8):
+        os.mknod(f"{a}/sticky/{name}")
+        os.chown(f"{a}/sticky/{name}", uid, uid)
+    check(outcome(lambda: become(STRANGER, [], CAP_FOWNER),
+                  lambda: (os.rename(f"{a}/sticky/one", f"{a}/sticky/two"), os.unlink(f"{a}/sticky/three"))) == "ok", "CAP_FOWNER")
+
+
+def disarming(a, b):
+    """Who takes set-id bits away does not undo a chmod. Capabilities go, though his kernel has not seen them."""
+    def root():
+        for mode in (0o4777, 0o600):
+            os.chmod(f"{b}/disarmed", mode)
+        os.listdir(b)  # the user's request may be on its way
+        return os.stat(f"{b}/disarmed").st_mode & 0o7777 == 0o600
+    put(f"{a}/disarmed", "x")
+    fd = os.open(f"{a}/disarmed", os.O_RDWR)
+    wrong = beside(lambda: os.ftruncate(fd, 1), root)
+    check(wrong == 0, f"a truncation has undone {wrong} calls of chmod")
+    for name, call in ("ftruncate", lambda: os.ftruncate(fd, 0)), ("fallocate", lambda: os.posix_fallocate(fd, 0, 9)):
+        os.pwrite(fd, b"xx", 0)
+        os.setxattr(f"{b}/disarmed", "security.capability", CAN_READ_ALL)
+        call()
+        check(os.listxattr(f"{b}/disarmed") == [], f"{name} has left the capability")
+    fds = [os.open(f"{top}/disarmed", os.O_RDWR) for top in (a, b)]
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        for _ in range(4 * ROUNDS):  # both kernels may remove it
+            os.setxattr(f"{a}/disarmed", "security.capability", CAN_READ_ALL)
+            os.fstat(fds[1])
+            check(list(pool.map(lambda one: error_of(lambda: os.pwrite(one, b"x", 0)), fds)) == ["ok"] * 2, "two writers at once")
+    for one in fds:
+        os.close(one)
+    check(error_of(lambda: os.removexattr(fd, "security.capability")) == "ENODATA", "it is gone")
+    os.chmod(f"{a}/disarmed", 0o4755)
+    os.setxattr(f"{a}/disarmed", "security.capability", CAN_READ_ALL)
+    os.pwrite(fd, b"x", 0)
+    check(os.fstat(fd).st_mode & 0o7777 == 0o4755, "root's write takes only the capability")
+    os.close(fd)
 
 
 def entitled(a):
@@ -348,7 +442,7 @@ def entitled(a):
     os.chmod(f"{a}/entitled", 0o2777)
     path = f"{a}/entitled/file"
     member = lambda: become(MEMBER, [*range(1, 50), TEAM])
-    check(outcome(lambda: become(MEMBER, [TEAM]), lambda: (os.umask(0), os.mknod(path, 0o2775))) == "ok" and mode() == 0o2775,
+    check(outcome(member, lambda: (os.umask(0), os.mknod(path, 0o2775))) == "ok" and mode() == 0o2775,
           f"a member makes a program of the team: {mode():o}")
     check(outcome(member, lambda: os.chmod(path, 0o2777)) == "ok" and mode() == 0o2777, f"and changes its mode: {mode():o}")
     check(outcome(lambda: become(STRANGER, [], CAP_FOWNER | CAP_FSETID), lambda: os.chmod(path, 0o6777)) == "ok" and mode() == 0o6777,
@@ -485,6 +579,8 @@ def test():
         open_lists(demo, other)
         owners(demo.mnt, other)
         former_owners(demo.mnt, other)
+        sticky(demo.mnt, other)
+        disarming(demo.mnt, other)
         entitled(demo.mnt)
         shared_writes(demo.mnt, other)
         replaced(demo.mnt, other)

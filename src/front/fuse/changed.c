@@ -13,11 +13,19 @@
  * So it is after a read that moves the time of access (fuse_invalidate_atime). But most files are
  * read only once, so only answers of the last ANSWER_LATE_NS count as under way.
  *
+ * An answer may also come too early. After an unlink, Linux counts the file's links down by itself
+ * (fuse_entry_unlinked). If a second thread has brought the new count before, a file with one name
+ * seems to have none, and link(2) says ENOENT.
+ *
  * Invariants.
  * C1. An answer from before the answer to a change has been taken, or is dropped, or is valid
  *     for no time.
- * C2. A later answer to a request from before the change is valid for no time. */
+ * C2. A later answer to a request from before the change is valid for no time.
+ * C3. The kernel takes no attributes of a file while a call takes one of its names. That call has
+ *     ended when its thread asks again, or ANSWER_LATE_NS after its answer. */
 #include "front/fuse/changed.h"
+
+#include <sys/stat.h>
 
 #include "base/hash.h"
 #include "base/plant.h"
@@ -83,6 +91,37 @@ void fuse_name_changed(struct fuse_request *request, uint64_t node,
     struct fuse_notice *notice = fuse_forget_name(request->front, place->dir, place->name, 0);
     (void)fuse_notice_await(notice, env_now_ns() + FORGET_NS);
     fuse_notice_put(notice);
+}
+
+static struct fuse_losing *losing_of(const struct fuse_request *request, uint64_t ino)
+{
+    return &request->front->losing[hash_u64(ino) % FUSE_WAITED];
+}
+
+uint64_t fuse_losing_begins(const struct fuse_request *request, const struct client_place *place)
+{
+    const uint64_t ino = fuse_ino_at(request->front, place);
+    if (ino != 0)
+        *losing_of(request, ino) = (struct fuse_losing){ino, UINT64_MAX, request->head.pid};
+    return ino;
+}
+
+void fuse_losing_ends(const struct fuse_request *request, uint64_t ino, int result)
+{
+    struct fuse_losing *row = losing_of(request, ino);
+    if (row->ino == ino) /* the kernel does not count below 0 */
+        row->until_ns =
+            result == 0 && request->remains.ino != ino ? env_now_ns() + ANSWER_LATE_NS : 0;
+}
+
+bool fuse_is_losing_name(const struct fuse_request *request, const struct wire_attr *attr)
+{
+    struct fuse_losing *row = losing_of(request, attr->ino);
+    if (row->ino != attr->ino || S_ISDIR(attr->mode))
+        return false;
+    if (row->thread != 0 && row->thread == request->head.pid)
+        row->until_ns = 0;
+    return env_now_ns() < row->until_ns;
 }
 
 uint64_t fuse_keep_attr_ns(const struct fuse_request *request, const struct wire_attr *attr)

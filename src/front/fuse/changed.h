@@ -25,6 +25,13 @@ struct fuse_given {
     uint64_t read_ns; /* when a read has last moved a time of access */
 };
 
+/* A file of which a call takes a name (C3). */
+struct fuse_losing {
+    uint64_t ino;
+    uint64_t until_ns; /* UINT64_MAX: the request has no answer yet */
+    uint32_t thread;
+};
+
 /* The kernel is about to drop all answers about the inode that are under way. */
 void fuse_answers_dropped(struct fuse_front *front, uint64_t ino);
 /* Before the answer to a rename of this inode, or to a change of its extended attributes. */
@@ -34,6 +41,12 @@ may_yield void fuse_was_read(struct fuse_request *request, struct file_time befo
 /* Before the answer to a change of this name. node: by which the kernel has named the directory. */
 may_yield void fuse_name_changed(struct fuse_request *request, uint64_t node,
                                  const struct client_place *place);
+/* The request may take a name from a file. place: by the kernel's node. Returns the file, or 0. */
+uint64_t fuse_losing_begins(const struct fuse_request *request, const struct client_place *place);
+/* Before its answer. ino: as returned. result: of the verb. */
+void fuse_losing_ends(const struct fuse_request *request, uint64_t ino, int result);
+/* True: the kernel must not take these attributes. */
+bool fuse_is_losing_name(const struct fuse_request *request, const struct wire_attr *attr);
 /* The request is answered with these attributes. Returns how long the kernel may keep them. */
 uint64_t fuse_keep_attr_ns(const struct fuse_request *request, const struct wire_attr *attr);
 

@@ -292,6 +292,27 @@ static void removed_file_body(void)
     CHECK(test.front.inodes.by_node.count == 0);
 }
 
+static may_yield bool is_dropped(uint32_t thread, uint64_t ino)
+{
+    test.thread = thread;
+    test.forgotten = 0;
+    CHECK(get_attr(ino) == 0 && test.reply.attr.attr.nlink == 1);
+    return test.forgotten == ino;
+}
+
+/* C3 in changed.c. The thread that has removed one of two names may not have run on yet. */
+static void second_name_body(void)
+{
+    const struct client_place first = place_of(1, "first"), second = place_of(1, "second");
+    struct wire_attr attr;
+    start();
+    CHECK(client_mknod(test.front.client, &fake_cred, &first, S_IFREG | 0644, 0, &attr) == 0);
+    CHECK(client_link(test.front.client, &fake_cred, attr.ino, &second, &attr) == 0);
+    CHECK(look_up(1, "second") == attr.ino &&
+          serve(FUSE_UNLINK, 1, (struct slice){0}, "second") == 0);
+    CHECK(is_dropped(1, attr.ino) && !is_dropped(0, attr.ino) && !is_dropped(1, attr.ino));
+}
+
 /* The kernel has looked up the target of a rename. Then another mount moves that away. */
 static void replaced_body(void)
 {
@@ -633,6 +654,7 @@ static void removed_directories(void **state)
     fake_play(21, removed_body);
     fake_play(21, deleted_later_body);
     fake_play(21, removed_file_body);
+    fake_play(21, second_name_body);
 }
 
 static void replaced_directories(void **state)

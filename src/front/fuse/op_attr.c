@@ -36,6 +36,8 @@ static may_yield void tell_attr(struct fuse_request *request, bool by_file,
                                 const struct wire_attr *attr)
 {
     fuse_await_drops(request->front, attr->ino);
+    if (fuse_is_losing_name(request, attr))
+        fuse_forget_attr(request, attr->ino);
     if (S_ISDIR(attr->mode))
         fuse_rights_bring(request, attr);
     else if (fuse_tell_size(request, attr) && !by_file)
@@ -232,13 +234,14 @@ static void setattr_decode(const struct fuse_setattr_in *in, struct client_setat
 
 /* chown(2) of nobody to nobody takes away set-id bits, and is a change. The kernel then sends a
  * request that sets nothing (fuse_setattr). It sends the same for others who may not, and before a
- * write that takes these bits: they change nothing. */
+ * write that takes privileges away: they change nothing. */
 static may_yield void take_empty_chown(const struct fuse_request *request,
                                        struct client_setattr *set)
 {
     struct wire_attr attr;
     const uint32_t uid = fuse_caller_uid(request);
-    if (client_getattr(request->front->client, &request->cred, request->head.nodeid, &attr) < 0 ||
+    if (!fuse_caller_may_chown(request) ||
+        client_getattr(request->front->client, &request->cred, request->head.nodeid, &attr) < 0 ||
         (uid != 0 && uid != attr.uid))
         return;
     fuse_caller_disarms(request, set);
@@ -261,9 +264,12 @@ static may_yield int set_attr(struct fuse_request *request, const struct client_
     struct client *client = request->front->client;
     const uint64_t ino = request->head.nodeid;
     const uint32_t capability = set->valid & (META_SET_UID | META_SET_GID) ? CAP_CHOWN : CAP_FOWNER;
-    if (!(set->valid & META_SET_SIZE))
-        fuse_owner_claim(request, set->valid & META_SET_MODE ? set->mode : 0);
-    int result = client_setattr(client, &request->cred, ino, set, ret_attr);
+    int result = set->valid & META_SET_SIZE ? 0 : fuse_owner_claim_set(request, set);
+    if (result < 0)
+        return result;
+    result = client_setattr(client, &request->cred, ino, set, ret_attr);
+    if (result == 0 && (set->valid & META_SET_SIZE))
+        return fuse_drop_capability(request, ret_attr);
     if (fuse_owner_stands_in(request, result, capability))
         result = client_setattr(client, &request->cred, ino, set, ret_attr);
     return result;
@@ -547,23 +553,27 @@ static may_yield int reply_changed(struct fuse_request *request, int result)
     return fuse_reply(request, NULL, 0);
 }
 
-/* value: NULL to remove it. Only the owner may change an ACL. */
+/* value: NULL to remove it. Only the owner may change an ACL, or a sticky directory. */
 static may_yield int change_xattr(struct fuse_request *request, struct slice name,
                                   const struct slice *value, uint32_t flags)
 {
     struct client *client = request->front->client;
     const uint64_t ino = request->head.nodeid;
     int result = xattr_check_change(request, name);
+    if (result == 0)
+        result = fuse_owner_claim_xattr(request, flag_of(name), !value);
     if (result < 0)
         return result;
-    if (flag_of(name) & (ATTR_ACL | ATTR_ACL_NEW))
-        fuse_owner_claim(request, 0);
     for (uint32_t tries = 0; tries < 2; tries++) {
         result = value ? client_setxattr(client, &request->cred, ino, name, *value, flags)
                        : client_removexattr(client, &request->cred, ino, name);
         if (!fuse_owner_stands_in(request, result, CAP_FOWNER))
             break;
     }
+    /* Linux removes capabilities before a write. Another mount's writer may have been first. */
+    if (result == -ENODATA && !value && flag_of(name) == ATTR_CAPABLE &&
+        !fuse_caller_may_remove_xattr(request))
+        result = 0;
     return reply_changed(request, result);
 }
 

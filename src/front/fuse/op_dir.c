@@ -31,12 +31,13 @@ struct listing {
     bool at_end; /* the directory has no more */
 };
 
-/* Only a LOOKUP lets the kernel move a directory (moved.c), or has it drop an old ACL. */
+/* Only a LOOKUP lets the kernel move a directory (moved.c), or has it drop an old ACL or the
+ * attributes. */
 static bool needs_lookup(const struct fuse_request *request, const struct client_dirent *entry)
 {
     struct fuse_front *front = request->front;
     return (S_ISDIR(entry->mode) && fuse_dir_is_elsewhere(front, entry->ino, request->node)) ||
-           fuse_acl_is_old(front, &entry->attr);
+           fuse_acl_is_old(front, &entry->attr) || fuse_is_losing_name(request, &entry->attr);
 }
 
 /* Room for one entry: its fixed parts and name. False: the reply is full. */

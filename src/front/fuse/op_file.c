@@ -4,7 +4,6 @@
 #include "front/fuse/patience.h"
 
 #include <fcntl.h>
-#include <linux/capability.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
@@ -137,7 +136,7 @@ static may_yield int open_truncate(struct fuse_request *request, struct client_f
     int result = client_setattr(request->front->client, &cred, client_file_ino(file), &set, &attr);
     if (result == 0 && !request->replied)
         fuse_note_size(request->front, &attr);
-    return result;
+    return result < 0 ? result : fuse_drop_capability(request, &attr);
 }
 
 /* The kernel did not take the answer to an open: nobody will ever release the file. */
@@ -425,37 +424,17 @@ int fuse_op_lseek(struct fuse_request *request)
     return result < 0 ? result : fuse_reply(request, &out, sizeof out);
 }
 
-static may_yield int kill_privilege(struct fuse_request *request, const struct client_file *file)
-{
-    struct wire_attr attr;
-    struct client_setattr set = {0};
-    client_file_attr(file, &attr);
-    fuse_caller_disarms(request, &set);
-    if (client_mode_disarmed(&set, &attr) == attr.mode)
-        return 0;
-    int result = client_setattr(request->front->client, &request->cred, attr.ino, &set, &attr);
-    if (result == 0) /* a write tells the kernel of no new mode */
-        fuse_forget_attr(request, attr.ino);
-    return result;
-}
-
 /* Does the write go around the kernel's pages? */
 static bool is_direct(const struct client_file *file, const struct fuse_write_in *in)
 {
     return client_file_used(file) == CLIENT_USE_DIRECT && !(in->write_flags & FUSE_WRITE_CACHE);
 }
 
-/* A program that is written to loses its capabilities. For direct I/O the kernel leaves that to us.
- */
 static may_yield int drop_capability(struct fuse_request *request, const struct client_file *file)
 {
     struct wire_attr attr;
     client_file_attr(file, &attr);
-    if (!(attr.flags & ATTR_CAPABLE))
-        return 0;
-    int result = client_removexattr(request->front->client, &request->cred, attr.ino,
-                                    slice_of(META_CAPABILITY, strlen(META_CAPABILITY)));
-    return result == -ENODATA ? 0 : result;
+    return fuse_drop_capability(request, &attr);
 }
 
 /* O_DSYNC, O_SYNC or a mount with -o sync. The kernel sends an FSYNC after such a write, but not if
@@ -556,7 +535,7 @@ static may_yield int refuse_page(struct fuse_request *request, const struct fuse
 static may_yield int follow_write(struct fuse_request *request, struct client_file *file,
                                   const struct fuse_write_in *in)
 {
-    int result = in->write_flags & FUSE_WRITE_KILL_SUIDGID ? kill_privilege(request, file) : 0;
+    int result = in->write_flags & FUSE_WRITE_KILL_SUIDGID ? fuse_drop_set_id(request, file) : 0;
     if (result == 0 && !(in->write_flags & FUSE_WRITE_CACHE))
         result = drop_capability(request, file);
     if (result == 0 && is_sync(request, in) && !PLANT(FUSE_DIRECT_VOLATILE))
@@ -570,7 +549,7 @@ static may_yield int serve_write(struct fuse_request *request, struct client_fil
 {
     int result = 0;
     if (in.write_flags & FUSE_WRITE_KILL_SUIDGID)
-        result = kill_privilege(request, file);
+        result = fuse_drop_set_id(request, file);
     if (result == 0 && is_direct(file, &in))
         result = drop_capability(request, file);
     if (result < 0)
@@ -671,16 +650,6 @@ int fuse_op_fsync(struct fuse_request *request)
     return reply_empty(request, result);
 }
 
-/* As by a write, but the kernel does not say so. */
-static may_yield int kill_as_by_write(struct fuse_request *request, struct client_file *file)
-{
-    struct wire_attr attr;
-    client_file_attr(file, &attr);
-    const bool keeps = !(attr.mode & (S_ISUID | S_ISGID)) || fuse_caller_uid(request) == 0 ||
-                       fuse_caller_can(request, CAP_FSETID, &attr);
-    return keeps ? 0 : kill_privilege(request, file);
-}
-
 static may_yield void secure_tail(struct fuse_request *request, const struct client_file *file,
                                   uint64_t zeroed_to)
 {
@@ -728,7 +697,7 @@ int fuse_op_fallocate(struct fuse_request *request)
     if (result == 0 && !(in.mode & FALLOC_FL_KEEP_SIZE))
         fuse_note_end(request->front, request->head.nodeid, in.offset + in.length);
     if (result == 0)
-        result = kill_as_by_write(request, file);
+        result = fuse_disarm(request, file);
     return reply_empty(request, result);
 }
 
@@ -771,9 +740,7 @@ int fuse_op_copy(struct fuse_request *request)
     if (result < 0)
         return result;
     fuse_latch_passed(request, in.nodeid_out);
-    result = kill_as_by_write(request, to);
-    if (result == 0)
-        result = drop_capability(request, to);
+    result = fuse_disarm(request, to);
     if (result == 0)
         result = copy_safely(request, from, to, &in);
     if (result < 0)
@@ -781,9 +748,7 @@ int fuse_op_copy(struct fuse_request *request)
     const uint32_t copied = (uint32_t)result;
     secure_tail(request, to, in.off_out);
     fuse_note_end(request->front, in.nodeid_out, in.off_out + copied);
-    result = drop_capability(request, to); /* it may bring news, as a write does */
-    if (result == 0)
-        result = kill_as_by_write(request, to);
+    result = fuse_disarm(request, to); /* it may bring news, as a write does */
     const struct fuse_handle *row = fuse_handle_row(&request->front->handles, in.fh_out);
     if (result == 0 && row && row->sync)
         result = client_fsync(to);

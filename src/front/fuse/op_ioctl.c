@@ -9,6 +9,7 @@
 #include <sys/stat.h>
 
 #include "client/client_quota.h"
+#include "front/fuse/latch.h"
 #include "front/fuse/share.h"
 
 /* The same in the two languages of the kernel. */
@@ -88,6 +89,7 @@ static may_yield int set(struct fuse_request *request, const struct fuse_ioctl_i
     if (flags || extended.fsx_extsize || extended.fsx_cowextsize)
         return -EOPNOTSUPP;
     request->cred.uid = fuse_caller_uid(request);
+    fuse_latch_passed(request, request->head.nodeid); /* this call has the inode's lock */
     share_writes(request, request->head.nodeid);
     result = is_extended ? set_project(request, extended.fsx_projid) : 0;
     if (result == 0)

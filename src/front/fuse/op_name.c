@@ -79,6 +79,8 @@ int fuse_op_lookup(struct fuse_request *request)
         result = client_count_blocks(client, &attr);
     if (result == 0)
         fuse_await_drops(request->front, attr.ino);
+    if (result == 0 && fuse_is_losing_name(request, &attr))
+        fuse_forget_attr(request, attr.ino);
     if (result == 0 && fuse_tail_withholds(request->front, &attr))
         fuse_forget_attr(request, attr.ino); /* the kernel drops ours, and asks again */
     else if (result == 0 && !asks_again)
@@ -149,6 +151,23 @@ int fuse_op_mkdir(struct fuse_request *request)
     return reply_made(request, &place, &attr, result);
 }
 
+static may_yield int ask_to_remove(struct fuse_request *request, const struct client_place *place,
+                                   bool is_dir)
+{
+    struct client *client = request->front->client;
+    return is_dir ? client_rmdir(client, &request->cred, place->dir, place->name)
+                  : client_unlink(client, &request->cred, place->dir, place->name);
+}
+
+static may_yield int remove_name(struct fuse_request *request, const struct client_place *place,
+                                 bool is_dir)
+{
+    fuse_owner_claim(request);
+    const int result = ask_to_remove(request, place, is_dir);
+    return fuse_owner_removes(request, result, place, NULL) ? ask_to_remove(request, place, is_dir)
+                                                            : result;
+}
+
 int fuse_op_unlink(struct fuse_request *request)
 {
     struct client_place place;
@@ -156,7 +175,10 @@ int fuse_op_unlink(struct fuse_request *request)
     if (result < 0)
         return result;
     fuse_change_begins(request, &place, NULL);
-    result = client_unlink(request->front->client, &request->cred, place.dir, place.name);
+    const uint64_t losing =
+        fuse_losing_begins(request, &(struct client_place){request->node, place.name});
+    result = remove_name(request, &place, false);
+    fuse_losing_ends(request, losing, result);
     return reply_removed(request, &place, result);
 }
 
@@ -170,7 +192,7 @@ int fuse_op_rmdir(struct fuse_request *request)
         fuse_victims_at(request, &(struct client_place){request->node, place.name});
     fuse_change_begins(request, &place, NULL);
     fuse_victims_name(request, &victims);
-    result = client_rmdir(request->front->client, &request->cred, place.dir, place.name);
+    result = remove_name(request, &place, true);
     if (result == 0)
         fuse_victims_die(request->front, &victims);
     return reply_removed(request, &place, result);
@@ -201,7 +223,12 @@ static may_yield int rename_to(struct fuse_request *request, uint64_t target, ui
     fuse_change_begins(request, &from, &to);
     if (!(flags & META_RENAME_EXCHANGE))
         fuse_victims_name(request, &victims);
+    const uint64_t losing = flags & META_RENAME_EXCHANGE ? 0 : fuse_losing_begins(request, &there);
+    fuse_owner_claim(request);
     result = client_rename(request->front->client, &request->cred, &from, &to, flags);
+    if (fuse_owner_removes(request, result, &from, &to))
+        result = client_rename(request->front->client, &request->cred, &from, &to, flags);
+    fuse_losing_ends(request, losing, result);
     result = fuse_change_ends(request, &from, &to, result);
     if (result == -ERR_CROSSED && (flags & META_RENAME_NOREPLACE))
         fuse_expect_no_replace(request, &from);
@@ -256,6 +283,8 @@ int fuse_op_link(struct fuse_request *request)
     int result = fuse_take(request, &in, sizeof in);
     if (result == 0)
         result = take_place(request, &place);
+    if (result == 0 && !fuse_owner_may_link(request, in.oldnodeid))
+        result = -EPERM;
     if (result == 0)
         result = client_link(request->front->client, &request->cred, in.oldnodeid, &place, &attr);
     if (result < 0)

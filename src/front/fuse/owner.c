@@ -3,8 +3,9 @@
  *
  * Problem. Linux allows chmod, chown, utimes and a new ACL by the owner and group that it heard of
  * last, however long ago (setattr_prepare). Another mount may have given the file to root since.
- * Its former owner could then make it a set-user-id program of root, by any descriptor. Servers
- * cannot judge alone, because they know no capabilities.
+ * Its former owner could then make it a set-user-id program of root, by any descriptor. And Linux
+ * judges a sticky directory by the file that it has found. Another mount may put one of root there
+ * before our request arrives. Servers cannot judge alone, because they know no capabilities.
  *
  * Way. The request says that it counts only if the caller is the owner. That costs nothing. If it
  * is refused, /proc says whether he has the capability. He then asks again in the owner's name.
@@ -15,78 +16,280 @@
  * N1. The owner is compared in the transaction that makes the change, also in a second try.
  * N2. A capability counts only for owners whom the caller's user namespace has. Anybody can get
  *     all capabilities in a new one.
- * N3. A program gets the set-group-id bit only from a member of the group that it has then.
+ * N3. An inode gets the set-group-id bit only from a member of the group that it has then.
+ * N4. Who takes set-id bits away sets no other bit (META_DISARMS). He may not be the owner.
  *
  * Limits. With the option idmap, nothing tells which number the caller has on this mount. So the
- * kernel's word counts there. If /proc does not show a caller, he has no capabilities, and the
- * kernel's word counts for his groups.
+ * kernel's word counts there, as it does for root. If /proc does not show a caller, he has no
+ * capabilities, and the kernel's word counts for his groups. The second try of a rename that takes
+ * names from two owners compares none. link, touch and new capabilities are judged here,
+ * a moment before their request.
  *
  * Not here. That the new owner may act at once (names.c). */
 #include "front/fuse/owner.h"
 #include "front/fuse/patience.h"
 
 #include <linux/capability.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
+#include "base/mem.h"
+#include "client/client_posix.h"
+#include "env/small_file.h"
 #include "format/set_id.h"
 #include "front/fuse/aside.h"
 #include "map/rights.h"
 
+enum { STATUS_BYTES = 65536 * 11 + FUSE_CALLER_TEXT }; /* with as many groups as Linux allows */
+
 /* ---- the caller ------------------------------------------------------------------------------ */
 
-/* N2. A map shows the reader's numbers in its second column, unless it is the reader's own. */
-static bool has_number(const struct fuse_request *request, const char *map, uint32_t id)
+/* All of /proc/PID/status. Free it. NULL: he is not shown. */
+static char *status_read(const struct fuse_request *request)
 {
-    char his[FUSE_CALLER_TEXT], ours[FUSE_CALLER_TEXT];
-    if (!fuse_thread_read(env_pid(), map, ours))
-        return true; /* this kernel has no user namespaces */
-    if (!fuse_thread_read(request->head.pid, map, his))
-        return false;
-    if (strcmp(his, ours) == 0)
-        return true;
-    for (char *at = his; strchr(at, '\n'); at = strchr(at, '\n') + 1) {
-        (void)!strtoull(at, &at, 10);
-        const uint64_t first = strtoull(at, &at, 10), count = strtoull(at, &at, 10);
-        if (id >= first && id - first < count)
-            return true;
-        if (*at != '\n')
-            break;
-    }
-    return false;
+    char path[48], *text = mem_alloc(STATUS_BYTES);
+    snprintf(path, sizeof path, "/proc/%u/status", request->head.pid);
+    if (small_file_read(path, text, STATUS_BYTES) > 0)
+        return text;
+    mem_free(text);
+    return NULL;
 }
 
-bool fuse_caller_can(const struct fuse_request *request, uint32_t capability,
-                     const struct wire_attr *attr)
+static bool has_effective(const char *status, uint32_t capability)
+{
+    return fuse_status_mask(status, "CapEff:") >> capability & 1;
+}
+
+/* A kernel without user namespaces has no maps. */
+static bool is_in_our_namespace(const struct fuse_request *request)
+{
+    char his[FUSE_CALLER_TEXT], ours[FUSE_CALLER_TEXT];
+    return !fuse_thread_read(env_pid(), "uid_map", ours) ||
+           (fuse_thread_read(request->head.pid, "uid_map", his) && strcmp(his, ours) == 0);
+}
+
+/* What the caller's user namespace calls a number of ours. FUSE_ID_UNKNOWN: it has none. */
+static uint32_t number_within(const struct fuse_request *request, const char *map, uint32_t id)
 {
     char text[FUSE_CALLER_TEXT];
-    if (!fuse_caller_status(request, text))
-        return false;
-    /* An overlay acts with the rights of who has mounted it. /proc does not show those. */
-    const bool borrows = fuse_caller_uid(request) != fuse_status_id(text, "\nUid:");
-    return (borrows || (fuse_status_mask(text, "CapEff:") >> capability & 1)) &&
-           has_number(request, "uid_map", attr->uid) && has_number(request, "gid_map", attr->gid);
+    uint32_t within, first, count;
+    int bytes = 0;
+    if (!fuse_thread_read(request->head.pid, map, text))
+        return FUSE_ID_UNKNOWN;
+    for (const char *at = text;
+         sscanf(at, "%u %u %u%n", &within, &first, &count, &bytes) == 3 && at[bytes]; at += bytes) {
+        if (id >= first && id - first < count)
+            return within + (id - first);
+    }
+    return FUSE_ID_UNKNOWN;
+}
+
+/* N2. An overlay acts with the rights of who has mounted it, and /proc does not show those. The
+ * request then names him: the namespace's root, or another user than the thread's. */
+static bool can_within(const struct fuse_request *request, const char *status, uint32_t capability,
+                       const struct wire_attr *attr)
+{
+    const uint32_t uid = request->head.uid;
+    const bool has = has_effective(status, capability) || uid != fuse_status_id(status, "\nUid:") ||
+                     number_within(request, "uid_map", uid) == 0;
+    return has && number_within(request, "uid_map", attr->uid) != FUSE_ID_UNKNOWN &&
+           (capability == CAP_FOWNER ||
+            number_within(request, "gid_map", attr->gid) != FUSE_ID_UNKNOWN);
+}
+
+/* Has the caller this capability for an inode? attr NULL: for all that there are. */
+static bool can(const struct fuse_request *request, uint32_t capability,
+                const struct wire_attr *attr)
+{
+    char *status = status_read(request);
+    const bool has = status && (is_in_our_namespace(request)
+                                    ? has_effective(status, capability)
+                                    : attr && can_within(request, status, capability, attr));
+    mem_free(status);
+    return has;
+}
+
+static bool lists_group(const char *status, uint32_t gid)
+{
+    const char *at = strstr(status, "\nGroups:");
+    char *end;
+    for (at = at ? at + strlen("\nGroups:") : ""; at[strspn(at, " \t")] > '\n'; at = end) {
+        if (strtoull(at, &end, 10) == gid || end == at)
+            return end != at;
+    }
+    return false;
 }
 
 /* Is it sure that the caller is neither root nor in the group? */
 static bool is_outsider(const void *caller, uint32_t gid)
 {
     const struct fuse_request *request = caller;
+    if (request->head.gid == gid || fuse_caller_uid(request) == 0)
+        return false;
+    char *status = status_read(request);
+    const bool is = status && fuse_status_id(status, "\nGid:") != gid && !lists_group(status, gid);
+    mem_free(status);
+    return is;
+}
+
+/* ---- claims ---------------------------------------------------------------------------------- */
+
+static may_yield bool get_attr(const struct fuse_request *request, struct wire_attr *ret_attr)
+{
+    struct client *client = request->front->client;
+    return client_getattr(client, &request->cred, request->head.nodeid, ret_attr) == 0;
+}
+
+/* Under a key that renumbers, servers judge all by themselves. */
+static bool is_believed(const struct fuse_request *request)
+{
+    return !map_rights_renumber(client_rights(request->front->client));
+}
+
+void fuse_owner_claim(struct fuse_request *request)
+{
+    request->cred.as_owner =
+        request->head.uid != 0 && request->head.uid != FUSE_ID_UNKNOWN && is_believed(request);
+}
+
+/* N3 */
+static void claim_group(struct fuse_request *request, const struct wire_attr *attr)
+{
+    if (!is_outsider(request, attr->gid) || can(request, CAP_FSETID, attr))
+        request->cred.gid = attr->gid;
+}
+
+/* Do mode and ACL deny the caller one of R_OK and W_OK? False if not all his groups are known. */
+static may_yield bool is_denied(const struct fuse_request *request, const struct wire_attr *attr,
+                                uint32_t wanted)
+{
+    uint32_t groups[META_GROUPS_MAX], may;
+    struct client_cred cred = request->cred;
+    cred.groups = groups;
+    cred.group_count = fuse_caller_groups(request, groups);
     char text[FUSE_CALLER_TEXT];
-    if (request->head.gid == gid || fuse_caller_uid(request) == 0 ||
-        !fuse_caller_status(request, text) || fuse_status_id(text, "\nGid:") == gid)
+    return fuse_caller_status(request, text) && cred.group_count < META_GROUPS_MAX &&
+           client_may(request->front->client, &cred, attr, &may) == 0 && (may & wanted) != wanted &&
+           !can(request, CAP_DAC_OVERRIDE, attr);
+}
+
+static bool is_stranger(const struct fuse_request *request, const struct wire_attr *attr)
+{
+    return attr->uid != request->cred.uid && !can(request, CAP_FOWNER, attr);
+}
+
+int fuse_owner_claim_set(struct fuse_request *request, const struct client_setattr *set)
+{
+    struct wire_attr attr;
+    fuse_owner_claim(request);
+    if (!request->cred.as_owner)
+        return 0;
+    if ((set->valid & META_SET_MODE) && (set->mode & S_ISGID) && get_attr(request, &attr))
+        claim_group(request, &attr);
+    if (set->valid == (META_SET_ATIME_NOW | META_SET_MTIME_NOW) && get_attr(request, &attr) &&
+        !(attr.flags & ATTR_IMMUTABLE) && is_stranger(request, &attr) &&
+        is_denied(request, &attr, W_OK))
+        return -EACCES;
+    /* Linux lets an outsider name the group that the inode has already. */
+    const bool is_refused = (set->valid & META_SET_GID) && is_outsider(request, set->gid) &&
+                            get_attr(request, &attr) && attr.gid != set->gid &&
+                            !can(request, CAP_CHOWN, &attr);
+    return is_refused ? -EPERM : 0;
+}
+
+/* An ACL may let the group run a file that has the set-group-id bit. Anybody can have Linux remove
+ * capabilities, by a chown of nobody. */
+int fuse_owner_claim_xattr(struct fuse_request *request, uint32_t flag, bool removes)
+{
+    struct wire_attr attr;
+    fuse_owner_claim(request);
+    if (!request->cred.as_owner || (removes && flag != ATTR_ACL) ||
+        !(flag & (ATTR_ACL | ATTR_CAPABLE)) || !get_attr(request, &attr))
+        return 0;
+    if (flag == ATTR_ACL && (attr.mode & S_ISGID))
+        claim_group(request, &attr);
+    return flag == ATTR_CAPABLE && !can(request, CAP_SETFCAP, &attr) ? -EPERM : 0;
+}
+
+static bool are_links_protected(void)
+{
+    char level[8];
+    return small_file_line("/proc/sys/fs/protected_hardlinks", level, sizeof level) &&
+           level[0] != '0';
+}
+
+/* As may_linkat of Linux, which does not ask for attributes if it knows of set-id bits. */
+bool fuse_owner_may_link(struct fuse_request *request, uint64_t ino)
+{
+    struct wire_attr attr;
+    fuse_owner_claim(request);
+    if (!request->cred.as_owner ||
+        client_getattr(request->front->client, &request->cred, ino, &attr) < 0 ||
+        !is_stranger(request, &attr) || !are_links_protected())
+        return true;
+    return S_ISREG(attr.mode) && wire_mode_unprivileged(attr.mode) == attr.mode &&
+           !is_denied(request, &attr, R_OK | W_OK);
+}
+
+static bool is_refused(const struct fuse_request *request, int result)
+{
+    return result == -EPERM && request->cred.as_owner && !request->replied;
+}
+
+bool fuse_owner_stands_in(struct fuse_request *request, int result, uint32_t capability)
+{
+    struct wire_attr attr;
+    if (!is_refused(request, result) || !get_attr(request, &attr) ||
+        attr.uid == request->cred.uid || !can(request, capability, &attr))
         return false;
-    char *at = strstr(text, "\nGroups:");
-    if (!at || !strchr(at + 1, '\n')) /* he has more groups than we read */
-        return false;
-    for (at += strlen("\nGroups:"); at[strspn(at, " \t")] != '\n';) {
-        const char *before = at;
-        if (strtoull(at, &at, 10) == gid || at == before)
-            return false;
-    }
+    request->cred.uid = attr.uid; /* N1 */
     return true;
 }
+
+bool fuse_owner_removes(struct fuse_request *request, int result, const struct client_place *place,
+                        const struct client_place *other)
+{
+    const struct client_place *places[] = {place, other};
+    struct client *client = request->front->client;
+    uint32_t owners[2], count = 0;
+    bool is_foreign = false;
+    for (uint32_t i = 0; i < 2 && places[i] && is_refused(request, result); i++) {
+        struct wire_attr dir, attr;
+        if (client_getattr(client, &request->cred, places[i]->dir, &dir) < 0)
+            return false;
+        if (!(dir.mode & S_ISVTX) ||
+            client_lookup(client, &request->cred, dir.ino, places[i]->name, &attr) < 0)
+            continue;
+        const bool is_his = attr.uid == request->cred.uid || dir.uid == request->cred.uid;
+        if (!is_his && !can(request, CAP_FOWNER, &attr))
+            return false;
+        is_foreign |= !is_his;
+        owners[count++] = attr.uid;
+    }
+    if (!is_foreign)
+        return false;
+    if (owners[0] == owners[count - 1])
+        request->cred.uid = owners[0]; /* N1 */
+    else
+        request->cred.as_owner = false;
+    return true;
+}
+
+void fuse_owner_makes(struct fuse_request *request, uint32_t mode)
+{
+    struct wire_attr dir;
+    if (!wire_mode_lends_group(mode) || !is_believed(request) || !get_attr(request, &dir) ||
+        (is_outsider(request, dir.gid) && !can(request, CAP_FSETID, &dir)))
+        return;
+    request->groups[0] = dir.gid;
+    request->cred.groups = request->groups;
+    request->cred.group_count = 1;
+}
+
+/* ---- what a change of bytes takes away ------------------------------------------------------- */
 
 void fuse_caller_disarms(const struct fuse_request *request, struct client_setattr *set)
 {
@@ -95,42 +298,35 @@ void fuse_caller_disarms(const struct fuse_request *request, struct client_setat
     set->caller = request;
 }
 
-/* ---- requests -------------------------------------------------------------------------------- */
-
-static may_yield bool get_attr(const struct fuse_request *request, struct wire_attr *ret_attr)
-{
-    return client_getattr(request->front->client, &request->cred, request->head.nodeid, ret_attr) ==
-           0;
-}
-
-void fuse_owner_claim(struct fuse_request *request, uint32_t mode)
+int fuse_drop_set_id(struct fuse_request *request, const struct client_file *file)
 {
     struct wire_attr attr;
-    /* Under a key that renumbers, servers judge all by themselves. */
-    if (request->head.uid == 0 || request->head.uid == FUSE_ID_UNKNOWN ||
-        map_rights_renumber(client_rights(request->front->client)))
-        return;
-    request->cred.as_owner = true;
-    if (wire_mode_lends_group(mode) && get_attr(request, &attr) && /* N3 */
-        (!is_outsider(request, attr.gid) || fuse_caller_can(request, CAP_FSETID, &attr)))
-        request->cred.gid = attr.gid;
+    struct client_setattr set = {0};
+    client_file_attr(file, &attr);
+    fuse_caller_disarms(request, &set);
+    if (client_mode_disarmed(&set, &attr) == attr.mode)
+        return 0;
+    int result = client_setattr(request->front->client, &request->cred, attr.ino, &set, &attr);
+    if (result == 0) /* a write tells the kernel of no new mode */
+        fuse_forget_attr(request, attr.ino);
+    return result;
 }
 
-bool fuse_owner_stands_in(struct fuse_request *request, int result, uint32_t capability)
+int fuse_drop_capability(struct fuse_request *request, const struct wire_attr *attr)
+{
+    if (!(attr->flags & ATTR_CAPABLE))
+        return 0;
+    int result = client_removexattr(request->front->client, &request->cred, attr->ino,
+                                    slice_of(META_CAPABILITY, strlen(META_CAPABILITY)));
+    return result == -ENODATA ? 0 : result;
+}
+
+int fuse_disarm(struct fuse_request *request, const struct client_file *file)
 {
     struct wire_attr attr;
-    if (result != -EPERM || !request->cred.as_owner || request->replied ||
-        !get_attr(request, &attr) || attr.uid == request->cred.uid ||
-        !fuse_caller_can(request, capability, &attr))
-        return false;
-    request->cred.uid = attr.uid; /* N1 */
-    return true;
-}
-
-void fuse_owner_makes(struct fuse_request *request, uint32_t mode)
-{
-    if (!wire_mode_lends_group(mode))
-        return;
-    request->cred.groups = request->groups;
-    request->cred.group_count = fuse_caller_groups(request, request->groups);
+    client_file_attr(file, &attr);
+    const bool keeps = !(attr.mode & (S_ISUID | S_ISGID)) || fuse_caller_uid(request) == 0 ||
+                       can(request, CAP_FSETID, NULL);
+    const int result = keeps ? 0 : fuse_drop_set_id(request, file);
+    return result < 0 ? result : fuse_drop_capability(request, &attr);
 }

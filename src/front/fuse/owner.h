@@ -6,19 +6,40 @@
 
 #include "front/fuse/fuse_internal.h"
 
-/* The kernel has allowed the request as one of the owner. Servers are to check that.
- * mode: what it sets, or 0. */
-may_yield void fuse_owner_claim(struct fuse_request *request, uint32_t mode);
-/* The claim has come to result. True: the caller is not the owner, but has the capability. Ask
- * again: request->cred stands for the owner now. */
+/* The kernel may have allowed the request because it took the caller for an owner. Servers are to
+ * check that. */
+void fuse_owner_claim(struct fuse_request *request);
+/* The same for a SETATTR without a size. -EPERM: the caller may not give the inode that group.
+ * -EACCES: he may not touch it. */
+may_yield must_check int fuse_owner_claim_set(struct fuse_request *request,
+                                              const struct client_setattr *set);
+/* The same for an extended attribute. flag: ATTR_ACL, ATTR_CAPABLE or else. -EPERM: the caller may
+ * not give the file capabilities. */
+may_yield must_check int fuse_owner_claim_xattr(struct fuse_request *request, uint32_t flag,
+                                                bool removes);
+/* Does fs.protected_hardlinks allow the caller a further name for the inode? */
+may_yield bool fuse_owner_may_link(struct fuse_request *request, uint64_t ino);
+/* The claim has come to result. True: the caller is not the owner of the request's inode, but has
+ * the capability. Ask again: request->cred stands for the owner now. */
 may_yield bool fuse_owner_stands_in(struct fuse_request *request, int result, uint32_t capability);
-/* The request makes an inode with this mode. Servers get the caller's groups if they matter. */
-void fuse_owner_makes(struct fuse_request *request, uint32_t mode);
+/* The same for what is to lose its name in a sticky directory. other: a second place, or NULL. */
+may_yield bool fuse_owner_removes(struct fuse_request *request, int result,
+                                  const struct client_place *place,
+                                  const struct client_place *other);
+/* The request makes an inode with this mode. Servers hear whether the caller is in its group. */
+may_yield void fuse_owner_makes(struct fuse_request *request, uint32_t mode);
 
-/* Has the caller this capability for an inode? False if /proc does not show him. */
-bool fuse_caller_can(const struct fuse_request *request, uint32_t capability,
-                     const struct wire_attr *attr);
+/* ---- what a change of bytes takes away. Errors as client_setattr. ---- */
+
 /* Let set take the set-id bits away, as a write by the caller does. */
 void fuse_caller_disarms(const struct fuse_request *request, struct client_setattr *set);
+/* The file loses them now. The kernel has said that the caller lacks CAP_FSETID. */
+may_yield must_check int fuse_drop_set_id(struct fuse_request *request,
+                                          const struct client_file *file);
+/* The inode loses its capabilities. The kernel takes only those that it knows of. */
+may_yield must_check int fuse_drop_capability(struct fuse_request *request,
+                                              const struct wire_attr *attr);
+/* Both, for a verb with which the kernel says nothing. */
+may_yield must_check int fuse_disarm(struct fuse_request *request, const struct client_file *file);
 
 #endif

@@ -262,6 +262,29 @@ static bool is_among(long number, const long *calls, size_t count)
     return false;
 }
 
+bool fuse_caller_may_chown(const struct fuse_request *request)
+{
+    static const long calls[] = {
+#ifdef SYS_chown
+        SYS_chown,
+        SYS_lchown,
+#endif
+        SYS_fchown,
+        SYS_fchownat,
+    };
+    const long number = fuse_caller_call(request);
+    return number < 0 || is_among(number, calls, ARRAY_COUNT(calls));
+}
+
+bool fuse_caller_may_remove_xattr(const struct fuse_request *request)
+{
+    enum { REMOVEXATTRAT = 466 }; /* of Linux 6.13, on all machines */
+    static const long calls[] = {SYS_removexattr, SYS_lremovexattr, SYS_fremovexattr,
+                                 REMOVEXATTRAT};
+    const long number = fuse_caller_call(request);
+    return number < 0 || is_among(number, calls, ARRAY_COUNT(calls));
+}
+
 /* Calls that ask for attributes by no open file, and have no lock then. */
 static bool only_looks(long number)
 {

@@ -23,6 +23,9 @@ enum fuse_wish fuse_caller_wish(const struct fuse_request *request);
 bool fuse_caller_exits(const struct fuse_request *request);
 /* The number of the system call that it is in; -1: not known. */
 may_yield long fuse_caller_call(const struct fuse_request *request);
+/* Linux sends the requests of these calls for others, too. False: it is surely another call. */
+may_yield bool fuse_caller_may_chown(const struct fuse_request *request);
+may_yield bool fuse_caller_may_remove_xattr(const struct fuse_request *request);
 /* Has that call the lock of the inode whose attributes it asks for? by_file: the kernel has named
  * an open file. */
 may_yield enum fuse_lock_state fuse_caller_lock(const struct fuse_request *request, bool by_file);
