@@ -20,9 +20,10 @@ static uint32_t lost_by_outsider(const struct meta_op *op, const struct disk_ino
     return keeps ? 0 : S_ISGID;
 }
 
-static int set_mode(struct meta_op *op, struct disk_inode *row)
+/* owns: he did before the request. It may have given the inode away. */
+static int set_mode(struct meta_op *op, struct disk_inode *row, bool owns)
 {
-    if (!cred_owns(&op->cred, row))
+    if (!owns)
         return -EPERM;
     if (op->req->flags & META_DISARMS)
         row->mode = wire_mode_disarmed(row->mode, op->req->mode);
@@ -65,10 +66,10 @@ static int set_owner(struct meta_op *op, struct disk_inode *row)
     return 0;
 }
 
-static may_yield int set_times(struct meta_op *op, struct disk_inode *row)
+static may_yield int set_times(struct meta_op *op, struct disk_inode *row, bool owns)
 {
     const struct wire_meta_req *req = op->req;
-    if (!cred_owns(&op->cred, row)) {
+    if (!owns) {
         if (req->valid & SET_TIMES)
             return -EPERM;
         int result = op_access(op, op->req->ino, row, CRED_WRITE);
@@ -104,6 +105,7 @@ may_yield int op_setattr(struct meta_op *op, struct meta_txn *txn)
     if (result < 0)
         return result;
     struct disk_inode row = inode->row;
+    const bool owns = cred_owns(&op->cred, &row);
     result = op_check_fixed(&row, valid == SET_TIMES_NOW ? ATTR_IMMUTABLE : ATTR_FIXED);
     if (result < 0)
         return result;
@@ -111,9 +113,9 @@ may_yield int op_setattr(struct meta_op *op, struct meta_txn *txn)
         result = set_owner(op, &row);
     txn->unlimited = (valid & SET_OWNER) && op->cred.uid == 0; /* as in XFS */
     if (result == 0 && (valid & META_SET_MODE))
-        result = set_mode(op, &row);
+        result = set_mode(op, &row, owns);
     if (result == 0 && (valid & (SET_TIMES | SET_TIMES_NOW)))
-        result = set_times(op, &row);
+        result = set_times(op, &row, owns);
     if (result < 0)
         return result;
     if (row.mode != inode->row.mode || row.uid != inode->row.uid || row.gid != inode->row.gid)

@@ -433,7 +433,7 @@ def disarming(a, b):
     os.close(fd)
 
 
-def entitled(a):
+def entitled(a, b):
     """Servers know neither capabilities nor further groups. Who has them gets his way."""
     def mode():
         return os.stat(path).st_mode & 0o7777
@@ -451,6 +451,29 @@ def entitled(a):
           mode() == 0o6777, f"fallocate with CAP_FSETID: {mode():o}")
     os.chmod(path, 0o644)
     check(outcome(lambda: become(STRANGER, [], CAP_CHOWN), lambda: os.chown(path, 7, 7)) == "ok" and os.stat(path).st_uid == 7, "CAP_CHOWN")
+    os.chmod(path, 0o4755)
+    os.stat(f"{b}/entitled/file")  # no delegation answers then
+    check(outcome(lambda: become(STRANGER, [], CAP_CHOWN | CAP_FOWNER), lambda: os.chown(path, 8, 8)) == "ok" and mode() == 0o755,
+          "CAP_CHOWN, for a set-id program")
+
+
+def overlaid(demo):
+    """An overlay has a whiteout of root in a sticky directory. A user makes that name again."""
+    if "overlay" not in read_text("/proc/filesystems"):
+        return
+    lower, merged = (tempfile.mkdtemp(dir=demo.base) for _ in range(2))
+    os.mkdir(f"{lower}/tmp")
+    os.chmod(f"{lower}/tmp", 0o1777)
+    put(f"{lower}/tmp/name", "")
+    for name in ("upper", "work"):
+        os.mkdir(f"{demo.mnt}/{name}", 0o755)
+    run("mount", "-t", "overlay", "overlay", "-o", f"lowerdir={lower},upperdir={demo.mnt}/upper,workdir={demo.mnt}/work", merged)
+    try:
+        os.unlink(f"{merged}/tmp/name")
+        said = outcome(lambda: become(STRANGER), lambda: os.mkdir(f"{merged}/tmp/name"))
+        check(said == "ok", f"over a whiteout: {said}")
+    finally:
+        run("umount", merged)
 
 
 def shared_writes(a, b):
@@ -581,7 +604,8 @@ def test():
         former_owners(demo.mnt, other)
         sticky(demo.mnt, other)
         disarming(demo.mnt, other)
-        entitled(demo.mnt)
+        entitled(demo.mnt, other)
+        overlaid(demo)
         shared_writes(demo.mnt, other)
         replaced(demo.mnt, other)
         without_kernel(demo, demo.mnt)

@@ -21,8 +21,11 @@
  * C1. An answer from before the answer to a change has been taken, or is dropped, or is valid
  *     for no time.
  * C2. A later answer to a request from before the change is valid for no time.
- * C3. The kernel takes no attributes of a file while a call takes one of its names. That call has
- *     ended when its thread asks again, or ANSWER_LATE_NS after its answer. */
+ * C3. The kernel drops what programs are told of a file while a call takes one of its names. That
+ *     call has ended when its thread asks again, or ANSWER_LATE_NS after its answer.
+ *
+ * Limits. A visit still brings the count of links (notify.c). And the kernel misses a name that
+ * another mount adds during C3. If that is removed here at once, its count is too low. */
 #include "front/fuse/changed.h"
 
 #include <sys/stat.h>

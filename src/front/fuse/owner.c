@@ -18,6 +18,8 @@
  *     all capabilities in a new one.
  * N3. An inode gets the set-group-id bit only from a member of the group that it has then.
  * N4. Who takes set-id bits away sets no other bit (META_DISARMS). He may not be the owner.
+ * N5. The last daemon's second try may have happened. So the next one makes it, too, in the
+ *     caller's own name: that finds the answer.
  *
  * Limits. With the option idmap, nothing tells which number the caller has on this mount. So the
  * kernel's word counts there, as it does for root. If /proc does not show a caller, he has no
@@ -242,11 +244,18 @@ static bool is_refused(const struct fuse_request *request, int result)
 bool fuse_owner_stands_in(struct fuse_request *request, int result, uint32_t capability)
 {
     struct wire_attr attr;
-    if (!is_refused(request, result) || !get_attr(request, &attr) ||
-        attr.uid == request->cred.uid || !can(request, capability, &attr))
+    if (!is_refused(request, result) || !get_attr(request, &attr))
         return false;
+    if (attr.uid == request->cred.uid || !can(request, capability, &attr))
+        return request->again;    /* N5 */
     request->cred.uid = attr.uid; /* N1 */
     return true;
+}
+
+/* An overlay replaces it in the name of any user, with capabilities that /proc does not show. */
+static bool is_whiteout(const struct wire_attr *attr)
+{
+    return S_ISCHR(attr->mode) && attr->rdev == 0;
 }
 
 bool fuse_owner_removes(struct fuse_request *request, int result, const struct client_place *place,
@@ -264,13 +273,13 @@ bool fuse_owner_removes(struct fuse_request *request, int result, const struct c
             client_lookup(client, &request->cred, dir.ino, places[i]->name, &attr) < 0)
             continue;
         const bool is_his = attr.uid == request->cred.uid || dir.uid == request->cred.uid;
-        if (!is_his && !can(request, CAP_FOWNER, &attr))
+        if (!is_his && !is_whiteout(&attr) && !can(request, CAP_FOWNER, &attr))
             return false;
         is_foreign |= !is_his;
         owners[count++] = attr.uid;
     }
     if (!is_foreign)
-        return false;
+        return is_refused(request, result) && request->again; /* N5 */
     if (owners[0] == owners[count - 1])
         request->cred.uid = owners[0]; /* N1 */
     else

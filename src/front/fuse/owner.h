@@ -20,7 +20,7 @@ may_yield must_check int fuse_owner_claim_xattr(struct fuse_request *request, ui
 /* Does fs.protected_hardlinks allow the caller a further name for the inode? */
 may_yield bool fuse_owner_may_link(struct fuse_request *request, uint64_t ino);
 /* The claim has come to result. True: the caller is not the owner of the request's inode, but has
- * the capability. Ask again: request->cred stands for the owner now. */
+ * the capability. Ask again: request->cred says in whose name. */
 may_yield bool fuse_owner_stands_in(struct fuse_request *request, int result, uint32_t capability);
 /* The same for what is to lose its name in a sticky directory. other: a second place, or NULL. */
 may_yield bool fuse_owner_removes(struct fuse_request *request, int result,
