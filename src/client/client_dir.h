@@ -27,6 +27,7 @@ struct client_dir_page {
     bool leased; /* the names are */
     bool resumed;
     bool eof;
+    bool removed; /* the directory is only open */
 };
 struct client_dirent {
     uint64_t ino;

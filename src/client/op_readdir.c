@@ -63,6 +63,7 @@ static may_yield int read_page(struct client *client, const struct client_cred *
         .volume = meta.req.volume,
         .leased = has_attr && (meta.rep.attr.flags & ATTR_LEASED) && !meta.req.snapshot,
         .eof = meta.rep.eof != 0,
+        .removed = has_attr && meta.rep.attr.nlink == 0,
     };
     meta.call.rpc.reply = NULL;
     reader_init(&ret_page->reader, meta.tail.data, meta.tail.bytes);

@@ -262,6 +262,7 @@ def removed(one, two):
             check((shown.st_nlink, stat.S_IMODE(shown.st_mode)) == (0, 0o750), f"fstat: {shown}")
             os.fchmod(fd, 0o700)
             check(stat.S_IMODE(os.fstat(fd).st_mode) == 0o700, "fchmod")
+            check(ctypes.CDLL(None).getdents64(fd, ctypes.create_string_buffer(256), ctypes.c_size_t(256)) < 0, "it has no dots")
             check(os.listdir(fd) == [], "it is empty")
             fails(errno.ENOENT, os.open, "name", os.O_RDONLY, dir_fd=fd)
             fails(errno.ENOENT, os.open, "name", os.O_WRONLY | os.O_CREAT, dir_fd=fd)

@@ -141,7 +141,7 @@ static may_yield int listing_fill(struct listing *listing, uint64_t offset,
         result = client_readdir(request->front->client, &request->cred, &what, page);
         if (result < 0)
             break;
-        result = listing_add_page(listing, page);
+        result = page->removed ? -ENOENT : listing_add_page(listing, page);
         eof = page->eof || page->cookie == what.cookie;
         what.cookie = page->cookie;
     }
@@ -195,12 +195,13 @@ static may_yield int list(struct fuse_request *request, bool plus)
         result = -EINVAL; /* not even one entry fits */
     rest.offset = listing.next;
     rest.at_end = listing.at_end;
+    const bool is_removed = result == -ESTALE || result == -ENOENT; /* it has not even "." */
     const bool keeps = result == 0 && bytes > 0;
     if (!keeps || rest.at_end)
         client_dir_page_fini(&rest.page);
     if (keeps)
         rest_put(front, &rest);
-    if (result == 0 || bytes > 0)
+    if (result == 0 || (bytes > 0 && !is_removed))
         result = fuse_reply(request, buf->data, bytes);
     buf_put(buf);
     return result;
