@@ -91,7 +91,7 @@ FORMAT_SIZE(struct wire_cap, 16);
 #define DATA_SERVER_SLOT(volume) (UINT64_MAX - (volume))
 
 /* Clients need a capability, but for OBJ_SYNC, and for OBJ_MAP with OBJ_COUNT, which only tells
- * what stat(2) does. */
+ * what stat(2) does. Any other OBJ_MAP takes either right, as lseek(2) does. */
 struct wire_obj_req {
     struct wire_body body;
     uint64_t session;

@@ -445,7 +445,7 @@ def test():
             "without a capability": (bytes(16), OF_OBJECT),
             "with that of another file": (other.open(other_at, other_ino), OF_OBJECT),
             "with that of another session": (Caller(home.address, key, secret=78).open(home_at, ino), OF_OBJECT),
-            "for writing": (home.open(home_at, ino, WRITES), ("OBJ_READ", "OBJ_MAP", "OBJ_WHERE", "OBJ_COPY")),
+            "for writing": (home.open(home_at, ino, WRITES), ("OBJ_READ", "OBJ_WHERE", "OBJ_COPY")),  # he may seek holes
             "for reading": (home.open(home_at, ino, READS), CHANGES)})
         bytes_.cap = home.open(home_at, ino)
         refused_names(names, at)

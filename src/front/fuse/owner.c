@@ -164,17 +164,22 @@ static void claim_group(struct fuse_request *request, const struct wire_attr *at
         request->cred.gid = attr->gid;
 }
 
-/* Do mode and ACL deny the caller one of R_OK and W_OK? False if not all his groups are known. */
+/* Do mode and ACL deny the caller one of R_OK and W_OK? False if not all his groups are known, or
+ * if nobody may: servers have another error for that. */
 static may_yield bool is_denied(const struct fuse_request *request, const struct wire_attr *attr,
                                 uint32_t wanted)
 {
-    uint32_t groups[META_GROUPS_MAX], may;
+    struct client *client = request->front->client;
+    const struct client_cred root = {.checked = true};
     struct client_cred cred = request->cred;
+    uint32_t groups[META_GROUPS_MAX], may;
+    char text[FUSE_CALLER_TEXT];
     cred.groups = groups;
     cred.group_count = fuse_caller_groups(request, groups);
-    char text[FUSE_CALLER_TEXT];
-    return fuse_caller_status(request, text) && cred.group_count < META_GROUPS_MAX &&
-           client_may(request->front->client, &cred, attr, &may) == 0 && (may & wanted) != wanted &&
+    if (!fuse_caller_status(request, text) || cred.group_count == META_GROUPS_MAX ||
+        client_may(client, &root, attr, &may) < 0 || !(may & W_OK))
+        return false;
+    return client_may(client, &cred, attr, &may) == 0 && (may & wanted) != wanted &&
            !can(request, CAP_DAC_OVERRIDE, attr);
 }
 
@@ -192,8 +197,7 @@ int fuse_owner_claim_set(struct fuse_request *request, const struct client_setat
     if ((set->valid & META_SET_MODE) && (set->mode & S_ISGID) && get_attr(request, &attr))
         claim_group(request, &attr);
     if (set->valid == (META_SET_ATIME_NOW | META_SET_MTIME_NOW) && get_attr(request, &attr) &&
-        !(attr.flags & ATTR_IMMUTABLE) && is_stranger(request, &attr) &&
-        is_denied(request, &attr, W_OK))
+        is_stranger(request, &attr) && is_denied(request, &attr, W_OK))
         return -EACCES;
     /* Linux lets an outsider name the group that the inode has already. */
     const bool is_refused = (set->valid & META_SET_GID) && is_outsider(request, set->gid) &&
