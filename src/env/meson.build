@@ -5,7 +5,7 @@ env_linux_sources = files('linux/linux_conn.c', 'linux/linux_disk.c', 'linux/lin
                           'linux/linux_ktls.c', 'linux/linux_net.c', 'linux/linux_paths.c', 'linux/linux_reactor.c', 'linux/linux_record.c', 'linux/linux_thread.c', 'linux/linux_tls.c',
                           'linux/linux_blocking.c', 'linux/linux_epoll.c', 'linux/linux_guest.c', 'linux/linux_uring.c',
                           'linux/linux_arena.c', 'linux/linux_numa.c', 'linux/linux_send.c', 'linux/linux_stream.c',
-                          'linux/linux_mount_table.c', 'linux/linux_small_file.c')
+                          'linux/linux_mount_ids.c', 'linux/linux_mount_table.c', 'linux/linux_small_file.c')
 env_fabric_sources = files('fabric/fabric.c', 'fabric/fabric_link.c', 'fabric/fabric_load.c', 'fabric/fabric_open.c', 'fabric/fabric_poll.c',
                            'fabric/fabric_port.c', 'fabric/fabric_window.c')
 env_lib = static_library('env', env_core_sources + env_sim_sources + env_linux_sources + env_fabric_sources,

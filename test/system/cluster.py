@@ -12,6 +12,7 @@ import errno
 import fcntl
 import json
 import os
+import re
 import random
 import shutil
 import signal
@@ -486,6 +487,11 @@ def remove_servers(base, folders, mnt):
     kill_servers(folders)
     run("rm", "-rf", *folders, mnt)
     os.rmdir(base)
+
+
+def kernel_is_from(*version):
+    """Is Linux that version, or a later one?"""
+    return tuple(map(int, re.findall(r"\d+", os.uname().release)[:2])) >= version
 
 
 def as_user(uid, groups, work):

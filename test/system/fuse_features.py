@@ -105,8 +105,7 @@ def slice_ns(pid):
 
 def slices(demo):
     """Those for whom programs wait ask the scheduler for short turns."""
-    release = tuple(map(int, re.findall(r"\d+", os.uname().release)[:2]))
-    if release < (6, 12) or slice_ns(os.getpid()) <= 500_000 or os.sched_getscheduler(0) != os.SCHED_OTHER:
+    if not cluster.kernel_is_from(6, 12) or slice_ns(os.getpid()) <= 500_000 or os.sched_getscheduler(0) != os.SCHED_OTHER:
         note("slices: skipped, the scheduler has none to ask for")
         return
     for pid in (demo.mount_pid(), demo.pid(1)):

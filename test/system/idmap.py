@@ -3,9 +3,11 @@
 containers do it: whom files belong to there and here, and who may do what. The same as on ext4."""
 import contextlib
 import errno
+import itertools
 import os
 import struct
 import subprocess
+import tempfile
 
 import calls
 import cluster
@@ -14,6 +16,7 @@ from cluster import Cluster, check, note, read, run, wait_for
 STORED, SHOWN = 1001, 2001  # the same person: on disk, and in the second mount
 OPEN_TREE, MOVE_MOUNT, MOUNT_SETATTR = 428, 429, 442
 CLONE, FROM_FD, EMPTY_PATH, ATTR_IDMAP = 1, 4, 0x1000, 0x100000
+NEW_MOUNTS, DETACH = 0x20000, 2
 
 
 def system_call(number, *args):
@@ -21,20 +24,19 @@ def system_call(number, *args):
 
 
 @contextlib.contextmanager
-def user_namespace():
-    """A descriptor of one that maps STORED to SHOWN, and root to itself."""
-    with subprocess.Popen(["unshare", "--user", "sleep", "60"]) as holder:
+def user_namespace(ranges=f"0 0 1\n{STORED} {SHOWN} 2\n"):
+    """A descriptor of one."""
+    with subprocess.Popen(["unshare", "--user", "cat"], stdin=subprocess.PIPE) as holder:
         path = f"/proc/{holder.pid}/ns/user"
         wait_for(lambda: os.readlink(path) != os.readlink("/proc/self/ns/user"), 10, "a namespace")
         for name in ("uid_map", "gid_map"):
             with open(f"/proc/{holder.pid}/{name}", "w") as file:
-                file.write(f"0 0 1\n{STORED} {SHOWN} 1\n")
+                file.write(ranges)
         fd = os.open(path, os.O_RDONLY)
         try:
             yield fd
         finally:
             os.close(fd)
-            holder.kill()
 
 
 @contextlib.contextmanager
@@ -55,9 +57,8 @@ def mapped(top, place):
         run("umount", "-l", place)
 
 
-def outcome(uid, call, *args):
-    """By a user without other groups."""
-    os.setgroups([])
+def outcome(uid, call, *args, groups=()):
+    os.setgroups(groups)
     os.setegid(uid)
     os.seteuid(uid)
     try:
@@ -123,16 +124,88 @@ def story(here, there):
     run("chattr", "-i", os.path.join(here, "file"))
 
 
+def changed_hands(there, other):
+    """Another mount changes the owner of what is open here. The kernel goes by the one that it heard of last."""
+    acl = struct.pack("I" + "HHI" * 4, 2, *(field for tag in (1, 4, 16, 32) for field in (tag, 7, 0)))
+    changes = {"chmod": lambda fd: os.fchmod(fd, 0o6777), "chown": lambda fd: os.fchown(fd, SHOWN, SHOWN),
+               "times": lambda fd: os.utime(fd, (1, 1)), "touch": os.utime,
+               "list": lambda fd: os.setxattr(fd, "system.posix_acl_access", acl)}
+    for number, (kind, what, uid, gid, looks) in enumerate(itertools.product(
+            ("file", "directory"), changes, (0, STORED), (STORED, STORED + 1), (False, True))):
+        path, same = f"{there}/hands{number}", f"{other}/hands{number}"
+        outcome(SHOWN, MAKE[kind], path)
+        if looks:  # the kernel has had another owner
+            os.chown(same, STORED + 1, -1)
+            os.stat(path)
+            os.chown(same, STORED, -1)
+        fd = os.open(path, os.O_RDONLY)
+        os.chown(same, uid, gid)
+        said = outcome(SHOWN, changes[what], fd, groups=[SHOWN + 1] * looks)
+        os.close(fd)
+        yield kind, what, uid, gid, looks, said, owner(same), oct(os.stat(same).st_mode)
+
+
+def contained(there, other):
+    """A container has the mount as its root, and nothing else. Its root is not the host's."""
+    for name in "his", "within", "outside":
+        write(f"{other}/{name}")
+        os.chown(f"{other}/{name}", STORED, STORED)
+    fds = [os.open(f"{there}/{name}", os.O_RDONLY) for name in ("his", "within", "outside")]
+    os.chown(f"{other}/within", STORED + 1, STORED + 1)
+    os.chown(f"{other}/outside", 0, 0)
+
+    def work():
+        calls.raw("unshare", NEW_MOUNTS)
+        run("mount", "--make-rprivate", "/")
+        os.chdir(there)
+        with user_namespace(f"0 {SHOWN} 2\n") as namespace:
+            calls.raw("pivot_root", ".", ".")
+            calls.raw("umount2", ".", DETACH)
+            calls.raw("setns", namespace, 0)
+            os.setresgid(0, 0, 0)
+            os.setresuid(0, 0, 0)
+            return {"said": [outcome(0, os.fchmod, fd, 0o4755) for fd in fds]}
+    yield cluster.as_user(0, [], work)()
+    for fd in fds:
+        os.close(fd)
+
+
+def overlaid(top):
+    """A user's write has an overlay copy a file of root up. It does that with root's rights."""
+    with tempfile.TemporaryDirectory() as lower, tempfile.TemporaryDirectory() as merged:
+        os.mkdir(f"{lower}/deep")
+        write(f"{lower}/deep/file")
+        os.chmod(f"{lower}/deep/file", 0o666)
+        os.chown(f"{lower}/deep", STORED, STORED)
+        os.utime(f"{lower}/deep", (1, 1))
+        for name in ("upper", "work"):
+            os.mkdir(f"{top}/{name}", 0o755)
+        run("mount", "-t", "overlay", "overlay", "-o", f"lowerdir={lower},upperdir={top}/upper,workdir={top}/work", merged)
+        try:
+            yield outcome(SHOWN, write, f"{merged}/deep/file"), os.stat(f"{merged}/deep").st_mtime
+            yield outcome(STORED, write, f"{merged}/deep/new"), outcome(STORED, read, f"{merged}/deep/new")
+            yield outcome(SHOWN, read, f"{merged}/deep/new"), outcome(SHOWN, os.chmod, f"{merged}/deep/file", 0o777)
+        finally:
+            run("umount", merged)
+
+
+def stories(here, there, other):
+    found = list(story(here, there))
+    if cluster.kernel_is_from(6, 15):  # statmount tells the ranges
+        found += [*changed_hands(there, other), *contained(there, other)]
+    return found + (list(overlaid(here)) if "overlay" in cluster.read_text("/proc/filesystems") else [])
+
+
 def test():
     with cluster.local() as top, mapped(top, top + "-mapped") as there:
-        wanted = list(story(top, there))
+        wanted = stories(top, there, top)
     demo = Cluster()
     refused = outcome(0, lambda: mapped(demo.mnt, demo.scratch).__enter__())
     check(refused == "EINVAL", f"without the option idmap: {refused}")
     with demo.second_mount("idmap") as top, mapped(top, top + "-mapped") as there:
-        found = list(story(top, there))
-    for ours, theirs in zip(found, wanted, strict=True):
-        check(ours == theirs, f"{ours}, but ext4 {theirs}")
+        found = stories(top, there, demo.mnt)
+    wrong = [f"{ours}, but ext4 {theirs}" for ours, theirs in zip(found, wanted, strict=True) if ours != theirs]
+    check(not wrong, "\n".join(wrong))
     note(f"{len(found)} answers are those of ext4")
 
 

@@ -606,6 +606,12 @@ def test():
         disarming(demo.mnt, other)
         entitled(demo.mnt, other)
         overlaid(demo)
+        if cluster.kernel_is_from(6, 15):
+            with demo.second_mount("idmap", name="idmap") as unnamed:  # its kernel does not say who calls
+                os.mkdir(f"{unnamed}/idmap", 0o755)
+                former_owners(f"{unnamed}/idmap", f"{other}/idmap")
+                sticky(f"{unnamed}/idmap", f"{other}/idmap")
+                entitled(f"{unnamed}/idmap", f"{other}/idmap")
         shared_writes(demo.mnt, other)
         replaced(demo.mnt, other)
         without_kernel(demo, demo.mnt)

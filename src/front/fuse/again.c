@@ -22,7 +22,7 @@
  *
  * On a mount with the option idmap, the kernel does not tell uid and gid of an open, because they
  * may mean others there. So what not everybody may do is allowed by the second way only: if the
- * rights are new, the program's open takes a second try.
+ * rights are new, the program's open takes a second try, unless this mount has set them (idmap.c).
  *
  * Limits. Threads outside of the mount's pid namespace all have number 0 and count as one. */
 #include <sys/stat.h>

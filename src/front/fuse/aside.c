@@ -114,10 +114,20 @@ static may_yield void look_await(struct look *look)
     }
 }
 
+static bool has_helpers(struct fuse_aside *aside)
+{
+    return aside->helpers || blocking_new(1, HELPERS_MAX, &aside->helpers) == 0;
+}
+
+void fuse_aside_call(struct fuse_aside *aside, int64_t (*fn)(void *arg), void *arg)
+{
+    if (has_helpers(aside))
+        (void)blocking_call(aside->helpers, fn, arg);
+}
+
 bool fuse_aside_read(struct fuse_aside *aside, uint32_t thread, char text[FUSE_CALLER_TEXT])
 {
-    if (aside->left_count >= HELPERS_MAX ||
-        (!aside->helpers && blocking_new(1, HELPERS_MAX, &aside->helpers) < 0))
+    if (aside->left_count >= HELPERS_MAX || !has_helpers(aside))
         return false;
     struct look *look = mem_zalloc(sizeof *look);
     look->aside = aside;

@@ -15,5 +15,8 @@ struct fuse_aside *fuse_aside_new(void);
 /* Read /proc/THREAD/syscall while the reactor goes on. False also if that takes too long. */
 may_yield bool fuse_aside_read(struct fuse_aside *aside, uint32_t thread,
                                char text[FUSE_CALLER_TEXT]);
+/* Run fn(arg) as blocking_call does, and wait for its end. It must not wait for the mount. If there
+ * are no helpers, it does not run. */
+may_yield void fuse_aside_call(struct fuse_aside *aside, int64_t (*fn)(void *arg), void *arg);
 
 #endif

@@ -494,6 +494,7 @@ void fuse_front_init(struct fuse_front *front, struct client *client,
     list_init(&front->visits);
     htable_init(&front->acl_watches);
     fuse_inodes_init(front);
+    htable_init(&front->sure_owners);
     list_init(&front->latch_waiters);
     waitq_init(&front->dropped);
     fuse_through_init(&front->through);

@@ -130,6 +130,7 @@ struct fuse_front {
     uint64_t last_probe;
     struct fuse_through through;
     struct htable acl_watches; /* acls.c */
+    struct htable sure_owners; /* idmap.c */
     struct list visits;        /* visit.c, */
     uint64_t secret[2];        /* and what their names have in them */
     uint32_t readers;
@@ -171,6 +172,7 @@ struct fuse_request {
     struct client_cred cred;
     struct wire_attr remains;         /* of what it has removed; or all zeroes */
     uint32_t groups[META_GROUPS_MAX]; /* of cred, if it has any */
+    struct fuse_idmap *idmap;         /* NULL: nothing was learnt (idmap.c) */
     uint64_t begun_ns;
     uint64_t since_ns; /* the same, or when an earlier one began that got no answer */
     bool replied;

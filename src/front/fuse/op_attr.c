@@ -13,6 +13,7 @@
 #include "client/client_quota.h"
 #include "format/metric.h"
 #include "front/fuse/metrics.h"
+#include "front/fuse/idmap.h"
 #include "front/fuse/owner.h"
 #include "front/fuse/tail.h"
 #include "front/fuse/visit.h"
@@ -250,8 +251,9 @@ static may_yield void take_empty_chown(const struct fuse_request *request,
 
 /* truncate(2) is judged like an open. Only a second try may reach a file without a name: that of
  * the first may have been old. */
-static void take_truncate(struct fuse_request *request)
+static may_yield void take_truncate(struct fuse_request *request)
 {
+    fuse_idmap_opens(request);
     const bool is_meant =
         fuse_is_second_try(request) && client_is_open(request->front->client, request->head.nodeid);
     request->cred.access = META_WRITES | META_BY_PROGRAM | (is_meant ? META_STAYS : 0);

@@ -10,6 +10,7 @@
 
 #include "base/assert.h"
 #include "base/plant.h"
+#include "front/fuse/idmap.h"
 #include "front/fuse/owner.h"
 #include "front/fuse/share.h"
 #include "front/fuse/tail.h"
@@ -189,6 +190,7 @@ int fuse_op_open(struct fuse_request *request)
     if (in.flags == 0 &&
         fuse_caller_call(request) == SYS_ioctl) /* for op_ioctl.c: the program has it open */
         request->cred.access = META_STAYS;
+    fuse_idmap_opens(request);
     request->cred.judged_age_ns = fuse_judged_age_ns(request);
     result = client_open(request->front->client, &request->cred, request->head.nodeid, &file);
     if (result < 0)

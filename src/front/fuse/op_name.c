@@ -162,7 +162,7 @@ static may_yield int ask_to_remove(struct fuse_request *request, const struct cl
 static may_yield int remove_name(struct fuse_request *request, const struct client_place *place,
                                  bool is_dir)
 {
-    fuse_owner_claim(request);
+    fuse_owner_claim_names(request, place, NULL);
     const int result = ask_to_remove(request, place, is_dir);
     return fuse_owner_removes(request, result, place, NULL) ? ask_to_remove(request, place, is_dir)
                                                             : result;
@@ -224,7 +224,7 @@ static may_yield int rename_to(struct fuse_request *request, uint64_t target, ui
     if (!(flags & META_RENAME_EXCHANGE))
         fuse_victims_name(request, &victims);
     const uint64_t losing = flags & META_RENAME_EXCHANGE ? 0 : fuse_losing_begins(request, &there);
-    fuse_owner_claim(request);
+    fuse_owner_claim_names(request, &from, &to);
     result = client_rename(request->front->client, &request->cred, &from, &to, flags);
     if (fuse_owner_removes(request, result, &from, &to))
         result = client_rename(request->front->client, &request->cred, &from, &to, flags);

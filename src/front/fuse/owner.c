@@ -21,15 +21,16 @@
  * N5. The last daemon's second try may have happened. So the next one makes it, too, in the
  *     caller's own name: that finds the answer.
  *
- * Limits. With the option idmap, nothing tells which number the caller has on this mount. So the
- * kernel's word counts there, as it does for root. If /proc does not show a caller, he has no
+ * Limits. The kernel's word counts for root. If /proc does not show a caller, he has no
  * capabilities, and the kernel's word counts for his groups. The second try of a rename that takes
- * names from two owners compares none. link, touch and new capabilities are judged here,
- * a moment before their request.
+ * names from two owners compares none. link, touch and new capabilities are judged here, a moment
+ * before their request.
  *
- * Not here. That the new owner may act at once (names.c). */
+ * Not here. That the new owner may act at once (names.c). Which numbers the caller has on a mount
+ * with the option idmap (idmap.c). Until that is known, a request is in nobody's name. */
 #include "front/fuse/owner.h"
 #include "front/fuse/patience.h"
+#include "front/fuse/root.h"
 
 #include <linux/capability.h>
 #include <stdio.h>
@@ -43,6 +44,7 @@
 #include "env/small_file.h"
 #include "format/set_id.h"
 #include "front/fuse/aside.h"
+#include "front/fuse/idmap.h"
 #include "map/rights.h"
 
 enum { STATUS_BYTES = 65536 * 11 + FUSE_CALLER_TEXT }; /* with as many groups as Linux allows */
@@ -89,17 +91,26 @@ static uint32_t number_within(const struct fuse_request *request, const char *ma
     return FUSE_ID_UNKNOWN;
 }
 
+static bool has_number(const struct fuse_request *request, enum fuse_id_kind kind, uint32_t stored)
+{
+    const char *map = kind == FUSE_USER ? "uid_map" : "gid_map";
+    for (uint32_t at = 0, id; fuse_idmap_shown(request, kind, stored, &at, &id);) {
+        if (number_within(request, map, id) != FUSE_ID_UNKNOWN)
+            return true;
+    }
+    return false;
+}
+
 /* N2. An overlay acts with the rights of who has mounted it, and /proc does not show those. The
  * request then names him: the namespace's root, or another user than the thread's. */
 static bool can_within(const struct fuse_request *request, const char *status, uint32_t capability,
                        const struct wire_attr *attr)
 {
-    const uint32_t uid = request->head.uid;
+    const uint32_t uid = fuse_caller_uid(request);
     const bool has = has_effective(status, capability) || uid != fuse_status_id(status, "\nUid:") ||
                      number_within(request, "uid_map", uid) == 0;
-    return has && number_within(request, "uid_map", attr->uid) != FUSE_ID_UNKNOWN &&
-           (capability == CAP_FOWNER ||
-            number_within(request, "gid_map", attr->gid) != FUSE_ID_UNKNOWN);
+    return has && has_number(request, FUSE_USER, attr->uid) &&
+           (capability == CAP_FOWNER || has_number(request, FUSE_GROUP, attr->gid));
 }
 
 /* Has the caller this capability for an inode? attr NULL: for all that there are. */
@@ -125,6 +136,16 @@ static bool lists_group(const char *status, uint32_t gid)
     return false;
 }
 
+static bool owns(const struct fuse_request *request, const struct wire_attr *attr)
+{
+    const uint32_t uid = fuse_caller_uid(request);
+    for (uint32_t at = 0, id; fuse_idmap_shown(request, FUSE_USER, attr->uid, &at, &id);) {
+        if (id == uid)
+            return true;
+    }
+    return false;
+}
+
 /* Is it sure that the caller is neither root nor in the group? */
 static bool is_outsider(const void *caller, uint32_t gid)
 {
@@ -132,7 +153,9 @@ static bool is_outsider(const void *caller, uint32_t gid)
     if (request->head.gid == gid || fuse_caller_uid(request) == 0)
         return false;
     char *status = status_read(request);
-    const bool is = status && fuse_status_id(status, "\nGid:") != gid && !lists_group(status, gid);
+    bool is = status != NULL;
+    for (uint32_t at = 0, id; is && fuse_idmap_shown(request, FUSE_GROUP, gid, &at, &id);)
+        is = fuse_status_id(status, "\nGid:") != id && !lists_group(status, id);
     mem_free(status);
     return is;
 }
@@ -151,10 +174,31 @@ static bool is_believed(const struct fuse_request *request)
     return !map_rights_renumber(client_rights(request->front->client));
 }
 
-void fuse_owner_claim(struct fuse_request *request)
+/* The kernel may have taken the caller for an owner. Servers are to check that. */
+static void claim(struct fuse_request *request)
 {
-    request->cred.as_owner =
-        request->head.uid != 0 && request->head.uid != FUSE_ID_UNKNOWN && is_believed(request);
+    request->cred.as_owner = request->head.uid != 0 && is_believed(request);
+}
+
+/* The same for a change of the node. False: the kernel's judgement needs no further check here. */
+static may_yield bool claim_node(struct fuse_request *request, uint64_t node)
+{
+    struct fuse_front *front = request->front;
+    struct wire_attr attr;
+    claim(request);
+    if (!request->cred.as_owner || !front->options.idmap)
+        return request->cred.as_owner;
+    if (client_getattr(front->client, &request->cred, fuse_ino_of(front, node), &attr) < 0)
+        return false;
+    if (fuse_idmap_is_sure(front, fuse_node_named(front, node), &attr)) {
+        request->cred.uid = attr.uid; /* N1 */
+        request->cred.gid = attr.gid;
+        return false;
+    }
+    request->cred.as_owner = fuse_idmap_learn(request);
+    if (request->cred.as_owner && owns(request, &attr))
+        request->cred.uid = attr.uid;
+    return request->cred.as_owner;
 }
 
 /* N3 */
@@ -162,6 +206,24 @@ static void claim_group(struct fuse_request *request, const struct wire_attr *at
 {
     if (!is_outsider(request, attr->gid) || can(request, CAP_FSETID, attr))
         request->cred.gid = attr->gid;
+}
+
+/* The caller's groups, as they are stored. Returns their count. META_GROUPS_MAX: not all. */
+static uint32_t stored_groups(const struct fuse_request *request, uint32_t groups[META_GROUPS_MAX])
+{
+    char text[FUSE_CALLER_TEXT];
+    uint32_t shown[META_GROUPS_MAX + 1], count = 0;
+    const uint32_t last = fuse_caller_groups(request, shown);
+    if (!fuse_caller_status(request, text))
+        return META_GROUPS_MAX;
+    shown[last] = fuse_status_id(text, "\nGid:");
+    for (uint32_t i = 0; i <= last; i++) {
+        for (uint32_t at = 0;
+             count < META_GROUPS_MAX &&
+             fuse_idmap_stored(request, FUSE_GROUP, shown[i], &at, &groups[count]);)
+            count++;
+    }
+    return count;
 }
 
 /* Do mode and ACL deny the caller one of R_OK and W_OK? False if not all his groups are known, or
@@ -173,26 +235,29 @@ static may_yield bool is_denied(const struct fuse_request *request, const struct
     const struct client_cred root = {.checked = true};
     struct client_cred cred = request->cred;
     uint32_t groups[META_GROUPS_MAX], may;
-    char text[FUSE_CALLER_TEXT];
+    const uint32_t uid = fuse_caller_uid(request);
     cred.groups = groups;
-    cred.group_count = fuse_caller_groups(request, groups);
-    if (!fuse_caller_status(request, text) || cred.group_count == META_GROUPS_MAX ||
-        client_may(client, &root, attr, &may) < 0 || !(may & W_OK))
+    cred.group_count = stored_groups(request, groups);
+    if (cred.group_count == META_GROUPS_MAX || client_may(client, &root, attr, &may) < 0 ||
+        !(may & W_OK))
         return false;
-    return client_may(client, &cred, attr, &may) == 0 && (may & wanted) != wanted &&
-           !can(request, CAP_DAC_OVERRIDE, attr);
+    for (uint32_t at = 0; fuse_idmap_stored(request, FUSE_USER, uid, &at, &cred.uid);) {
+        cred.uid = cred.uid == 0 ? FUSE_ID_UNKNOWN : cred.uid; /* that one would be allowed all */
+        if (client_may(client, &cred, attr, &may) < 0 || (may & wanted) == wanted)
+            return false;
+    }
+    return !can(request, CAP_DAC_OVERRIDE, attr);
 }
 
 static bool is_stranger(const struct fuse_request *request, const struct wire_attr *attr)
 {
-    return attr->uid != request->cred.uid && !can(request, CAP_FOWNER, attr);
+    return !owns(request, attr) && !can(request, CAP_FOWNER, attr);
 }
 
 int fuse_owner_claim_set(struct fuse_request *request, const struct client_setattr *set)
 {
     struct wire_attr attr;
-    fuse_owner_claim(request);
-    if (!request->cred.as_owner)
+    if (!claim_node(request, request->node))
         return 0;
     if ((set->valid & META_SET_MODE) && (set->mode & S_ISGID) && get_attr(request, &attr))
         claim_group(request, &attr);
@@ -211,9 +276,9 @@ int fuse_owner_claim_set(struct fuse_request *request, const struct client_setat
 int fuse_owner_claim_xattr(struct fuse_request *request, uint32_t flag, bool removes)
 {
     struct wire_attr attr;
-    fuse_owner_claim(request);
-    if (!request->cred.as_owner || (removes && flag != ATTR_ACL) ||
-        !(flag & (ATTR_ACL | ATTR_CAPABLE)) || !get_attr(request, &attr))
+    claim(request);
+    if ((removes && flag != ATTR_ACL) || !(flag & (ATTR_ACL | ATTR_CAPABLE)) ||
+        !claim_node(request, request->node) || !get_attr(request, &attr))
         return 0;
     if (flag == ATTR_ACL && (attr.mode & S_ISGID))
         claim_group(request, &attr);
@@ -231,8 +296,7 @@ static bool are_links_protected(void)
 bool fuse_owner_may_link(struct fuse_request *request, uint64_t ino)
 {
     struct wire_attr attr;
-    fuse_owner_claim(request);
-    if (!request->cred.as_owner ||
+    if (!claim_node(request, ino) ||
         client_getattr(request->front->client, &request->cred, ino, &attr) < 0 ||
         !is_stranger(request, &attr) || !are_links_protected())
         return true;
@@ -245,12 +309,21 @@ static bool is_refused(const struct fuse_request *request, int result)
     return result == -EPERM && request->cred.as_owner && !request->replied;
 }
 
+/* After a refusal. True: nothing tells who calls, so the next try claims nothing. */
+static may_yield bool withdraws(struct fuse_request *request)
+{
+    request->cred.as_owner = fuse_idmap_learn(request);
+    return !request->cred.as_owner;
+}
+
 bool fuse_owner_stands_in(struct fuse_request *request, int result, uint32_t capability)
 {
     struct wire_attr attr;
     if (!is_refused(request, result) || !get_attr(request, &attr))
         return false;
-    if (attr.uid == request->cred.uid || !can(request, capability, &attr))
+    if (withdraws(request))
+        return true;
+    if (attr.uid == request->cred.uid || !(owns(request, &attr) || can(request, capability, &attr)))
         return request->again;    /* N5 */
     request->cred.uid = attr.uid; /* N1 */
     return true;
@@ -269,6 +342,8 @@ bool fuse_owner_removes(struct fuse_request *request, int result, const struct c
     struct client *client = request->front->client;
     uint32_t owners[2], count = 0;
     bool is_foreign = false;
+    if (is_refused(request, result) && withdraws(request))
+        return true;
     for (uint32_t i = 0; i < 2 && places[i] && is_refused(request, result); i++) {
         struct wire_attr dir, attr;
         if (client_getattr(client, &request->cred, places[i]->dir, &dir) < 0)
@@ -276,14 +351,13 @@ bool fuse_owner_removes(struct fuse_request *request, int result, const struct c
         if (!(dir.mode & S_ISVTX) ||
             client_lookup(client, &request->cred, dir.ino, places[i]->name, &attr) < 0)
             continue;
-        const bool is_his = attr.uid == request->cred.uid || dir.uid == request->cred.uid;
-        if (!is_his && !is_whiteout(&attr) && !can(request, CAP_FOWNER, &attr))
+        if (!owns(request, &dir) && !is_whiteout(&attr) && is_stranger(request, &attr))
             return false;
-        is_foreign |= !is_his;
+        is_foreign |= attr.uid != request->cred.uid && dir.uid != request->cred.uid;
         owners[count++] = attr.uid;
     }
-    if (!is_foreign)
-        return is_refused(request, result) && request->again; /* N5 */
+    if (!is_foreign) /* N5; or the name has gone since a try in nobody's name */
+        return is_refused(request, result) && (request->again || request->idmap);
     if (owners[0] == owners[count - 1])
         request->cred.uid = owners[0]; /* N1 */
     else
@@ -291,11 +365,22 @@ bool fuse_owner_removes(struct fuse_request *request, int result, const struct c
     return true;
 }
 
+void fuse_owner_claim_names(struct fuse_request *request, const struct client_place *place,
+                            const struct client_place *other)
+{
+    struct wire_attr dir;
+    claim(request);
+    /* A try in nobody's name would end a delegation. */
+    if (request->front->options.idmap && get_attr(request, &dir) && (dir.mode & S_ISVTX))
+        (void)fuse_owner_removes(request, -EPERM, place, other);
+}
+
 void fuse_owner_makes(struct fuse_request *request, uint32_t mode)
 {
     struct wire_attr dir;
     if (!wire_mode_lends_group(mode) || !is_believed(request) || !get_attr(request, &dir) ||
-        (is_outsider(request, dir.gid) && !can(request, CAP_FSETID, &dir)))
+        (fuse_idmap_learn(request) && is_outsider(request, dir.gid) &&
+         !can(request, CAP_FSETID, &dir)))
         return;
     request->groups[0] = dir.gid;
     request->cred.groups = request->groups;

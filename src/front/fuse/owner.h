@@ -6,9 +6,11 @@
 
 #include "front/fuse/fuse_internal.h"
 
-/* The kernel may have allowed the request because it took the caller for an owner. Servers are to
- * check that. */
-void fuse_owner_claim(struct fuse_request *request);
+/* The request takes a name, or two. The kernel may have allowed that because it took the caller for
+ * an owner. Servers are to check that. other: may be NULL. */
+may_yield void fuse_owner_claim_names(struct fuse_request *request,
+                                      const struct client_place *place,
+                                      const struct client_place *other);
 /* The same for a SETATTR without a size. -EPERM: the caller may not give the inode that group.
  * -EACCES: he may not touch it. */
 may_yield must_check int fuse_owner_claim_set(struct fuse_request *request,

@@ -10,7 +10,9 @@
 
 #include "base/assert.h"
 #include "base/log.h"
+#include "base/mem.h"
 #include "client/past.h"
+#include "front/fuse/idmap.h"
 #include "front/fuse/metrics.h"
 #include "front/fuse/share.h"
 #include "front/fuse/shown_ino.h"
@@ -29,6 +31,7 @@ static void forget(struct fuse_front *front, uint64_t node, uint64_t lookups)
                        lookups);
     fuse_moved_forgets(front, node, lookups);
     fuse_inode_forget(front, node, lookups);
+    fuse_idmap_forget(front, node);
 }
 
 static int op_forget(struct fuse_request *request)
@@ -188,6 +191,8 @@ void fuse_request_serve(struct fuse_request *request)
     int result = row ? row->serve(request) : -ENOSYS;
     if (result == -ESTALE && !request->replied)
         result = fuse_inode_error(request);
+    mem_free(request->idmap);
+    request->idmap = NULL;
     if (asks) {
         share_end(request);
         fuse_patience_end(request);
@@ -271,6 +276,7 @@ int fuse_reply_node(struct fuse_request *request, const struct wire_attr *attr, 
     if (node == attr->ino)
         *fuse_named_ns(request->front, attr->ino) = env_now_ns();
     fuse_inode_told(request->front, node, attr, 1);
+    fuse_idmap_told(request, node, attr);
     fuse_attr_encode(attr, &entry.attr);
     entry.attr.ino = fuse_shown_ino(request->front, attr->ino);
     const int result = fuse_reply(request, &entry, sizeof entry);
@@ -329,6 +335,7 @@ void fuse_entry_encode(struct fuse_request *request, const struct wire_attr *att
     if (request->node != request->head.nodeid)
         name_ns = 0; /* D1 in inodes.c */
     fuse_inode_told(request->front, attr->ino, attr, 1);
+    fuse_idmap_told(request, attr->ino, attr);
     *ret_entry = (struct fuse_entry_out){.nodeid = fuse_node_of(request->front, attr->ino)};
     client_past_hold(client, attr->ino);
     *fuse_named_ns(request->front, attr->ino) = env_now_ns();
@@ -351,6 +358,7 @@ void fuse_attr_out_encode(struct fuse_request *request, const struct wire_attr *
     duration_encode(fuse_keep_attr_ns(request, attr), &ret_attr->attr_valid,
                     &ret_attr->attr_valid_nsec);
     fuse_inode_told(request->front, request->node, attr, 0);
+    fuse_idmap_told(request, request->node, attr);
     fuse_attr_encode(attr, &ret_attr->attr);
     ret_attr->attr.ino = fuse_shown_ino(request->front, attr->ino);
     (void)client_told(client, attr, request->begun_ns);

@@ -34,6 +34,7 @@
  * Limits. The notifier goes by a path. It does not get to the file if all mounts of the root are
  * covered or detached, or if its user may not search the root. */
 #include "front/fuse/visit.h"
+#include "front/fuse/idmap.h"
 #include "front/fuse/root.h"
 #include "front/fuse/tail.h"
 
@@ -319,6 +320,7 @@ int fuse_visit_lookup(struct fuse_request *request, struct fuse_visit *visit)
     else
         fuse_forget_attr(request, attr.ino);             /* so the kernel drops the size */
     entry = (struct fuse_entry_out){.nodeid = attr.ino}; /* valid for no time (V1) */
+    fuse_idmap_told(request, attr.ino, &attr);
     fuse_attr_encode(&attr, &entry.attr);
     entry.attr.ino = fuse_shown_ino(request->front, attr.ino);
     return fuse_reply(request, &entry, sizeof entry);
