@@ -294,7 +294,7 @@ int kernel_lookup(struct kernel *kernel, const struct client_place *place, uint6
     return result;
 }
 
-static void visit(void *context, struct slice name, struct slice attribute)
+static int visit(void *context, struct slice name, struct slice attribute)
 {
     struct kernel *kernel = context;
     struct inode *root = inode_take(kernel, CFS_ROOT_INO);
@@ -306,13 +306,16 @@ static void visit(void *context, struct slice name, struct slice attribute)
     if (result == 0)
         learn_entry_attr(kernel, &entry, asked);
     lock_give(&root->lock);
-    if (result < 0 || attribute.bytes == 0)
-        return;
+    if (result < 0)
+        return -1;
     struct inode *inode = inode_take(kernel, entry.nodeid);
+    if (attribute.bytes == 0)
+        return (int)inode->size;
     const struct kernel_question question = {FUSE_REMOVEXATTR, inode->ino, {attribute}};
     lock_take(&inode->lock, true);
     (void)kernel_ask(&kernel->device, &question, NULL, 0);
     lock_give(&inode->lock);
+    return -1;
 }
 
 /* open_by_handle_at(2), of a node that is not known. */

@@ -240,12 +240,13 @@ static void visit_fiber(void *arg)
     struct message *message = arg;
     const size_t name_bytes = strlen((const char *)message->data) + 1;
     kernel_dawdle();
-    message->device->visit(message->device->context, slice_of(message->data, name_bytes),
-                           slice_of(message->data + name_bytes, message->bytes - name_bytes));
+    message->result =
+        message->device->visit(message->device->context, slice_of(message->data, name_bytes),
+                               slice_of(message->data + name_bytes, message->bytes - name_bytes));
     reactor_spawn(sim_node_reactor(message->device->daemon), "fuse-visited", end_fiber, message);
 }
 
-static void visit_name(struct fuse_device *base, const char *name, const char *attribute)
+static int visit_name(struct fuse_device *base, const char *name, const char *attribute)
 {
     struct kernel_device *device = container_of(base, struct kernel_device, base);
     struct message *message = message_new(device);
@@ -253,7 +254,9 @@ static void visit_name(struct fuse_device *base, const char *name, const char *a
     add(message, attribute, attribute ? strlen(attribute) + 1 : 0);
     reactor_spawn(sim_node_reactor(device->programs), "fuse-visitor", visit_fiber, message);
     await_end(message);
+    const int size = message->result;
     message_free(message);
+    return size;
 }
 
 static void visit_node_fiber(void *arg)
@@ -277,12 +280,12 @@ static void visit_node(struct fuse_device *base, uint64_t node)
 }
 
 /* Files are found by their names, as without CAP_DAC_READ_SEARCH. */
-static void device_visit(struct fuse_device *base, const struct fuse_errand *errand)
+static int64_t device_visit(struct fuse_device *base, const struct fuse_errand *errand)
 {
     if (errand->name)
-        visit_name(base, errand->name, errand->attribute);
-    else
-        visit_node(base, errand->handle);
+        return visit_name(base, errand->name, errand->attribute);
+    visit_node(base, errand->handle);
+    return -1;
 }
 
 /* No call here asks for attributes while it has the lock. */

@@ -25,8 +25,9 @@ struct kernel_device {
     may_yield int (*store)(void *context, const struct fuse_notify_store_out *what,
                            const uint8_t *bytes);
     bool (*has_page)(void *context, uint64_t ino, uint64_t offset);
-    /* As struct fuse_device.visit. Both end with a 0, or the attribute is empty. */
-    may_yield void (*visit)(void *context, struct slice name, struct slice attribute);
+    /* As struct fuse_device.visit. Both end with a 0, or the attribute is empty. Returns the
+     * size that the kernel has afterwards, or -1. */
+    may_yield int (*visit)(void *context, struct slice name, struct slice attribute);
     may_yield void (*visit_node)(void *context, uint64_t node);
     void *context;
 };

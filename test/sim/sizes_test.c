@@ -20,11 +20,12 @@
 
 enum { SEEDS = 4, NODES = 3, MOUNTS = 3, PROGRAMS = 3 * MOUNTS, FILES = 29, REOPEN_ONE_IN = 20 };
 enum { CELLS = KERNEL_PAGES * KERNEL_PAGE_BYTES / CELL_BYTES, NEAR = 4, CUTS = 8, NONE = CELLS };
-enum { NO_PROCESS = 1 << 30 };  /* numbers of threads: the daemon finds none of them in /proc */
-enum { ADDERS = 4 };            /* scenes: by either call, with the write lease and without */
-enum { PUNCHERS = ADDERS + 4 }; /* holes: by either open, in the inode and in an object */
-enum { SCENES = PUNCHERS + 1 }; /* a cut beside a write */
-#define STUCK_NS (4 * NS_PER_S) /* below ENDED_NS of latch.c */
+enum { NO_PROCESS = 1 << 30 };     /* numbers of threads: the daemon finds none of them in /proc */
+enum { ADDERS = 4 };               /* scenes: by either call, with the write lease and without */
+enum { PUNCHERS = ADDERS + 4 };    /* holes: by either open, in the inode and in an object */
+enum { SCENES = PUNCHERS + 1 };    /* a cut beside a write */
+#define STUCK_NS (4 * NS_PER_S)    /* below ENDED_NS of latch.c */
+#define SHORT_NS (250 * NS_PER_MS) /* short_read.c gives up then */
 #define STEP_NS  (400 * NS_PER_MS)
 
 struct cell {
@@ -39,10 +40,12 @@ struct file {
     uint64_t ino;
     struct cell cells[CELLS];
     uint32_t next;
-    uint32_t reach; /* no call that has begun makes it longer */
-    bool truncates; /* nobody may go further meanwhile: it would be cut off */
-    bool adds;      /* programs call ftruncate and fallocate */
-    uint32_t cuts;  /* that programs may still make */
+    uint32_t reach;      /* no call that has begun makes it longer */
+    bool truncates;      /* nobody may go further meanwhile: it would be cut off */
+    bool adds;           /* programs call ftruncate and fallocate */
+    uint32_t cuts;       /* that programs may still make */
+    uint32_t gaps;       /* calls that have begun to make it longer, or a hole */
+    uint32_t fallocates; /* under way. One may add again what a cut has taken. */
 };
 
 struct program {
@@ -90,15 +93,21 @@ static may_yield void look(struct program *program, uint32_t index, bool maps)
 {
     struct run *run = program->run;
     const struct cell *cell = &run->file.cells[index];
-    const uint32_t oldest = cell->ended, cuts = cell->cuts;
+    const uint32_t oldest = cell->ended, cuts = cell->cuts, gaps = run->file.gaps;
+    const bool is_whole = oldest != CELL_ZERO && cuts % 2 == 0 && run->file.fallocates == 0;
     uint8_t bytes[CELL_BYTES];
     struct fuse_attr attr;
     if (oldest == CELL_ZERO && cuts == 0)
         return;
     if (maps)
         CHECK(kernel_getattr(run->kernels[program->mount], run->file.ino, &attr));
+    const uint64_t began_ns = env_now_ns();
     const int result =
         (maps ? kernel_load : kernel_read)(program->file, index * CELL_BYTES, bytes, sizeof bytes);
+    expect(run,
+           maps || result < 0 || !is_whole || gaps != run->file.gaps ||
+               env_now_ns() >= began_ns + SHORT_NS || cell_stamp(bytes, index) != CELL_ZERO,
+           "a read beside a cut has got zeroes");
     if (cuts % 2 || cuts != cell->cuts || (result == -ENODATA && oldest == CELL_ZERO))
         return;
     if (result == -ENODATA && !run->failed)
@@ -133,6 +142,7 @@ static may_yield void punch(struct program *program)
     struct cell *cell = &run->file.cells[program->own];
     const uint64_t offset = (uint64_t)program->own * CELL_BYTES;
     program->own = NONE;
+    run->file.gaps++;
     cell->cuts++;
     cell->begun++;
     CHECK(kernel_punch(program->file, offset, CELL_BYTES));
@@ -144,6 +154,7 @@ static may_yield void extend(struct program *program)
     struct file *file = &program->run->file;
     if (file->truncates && file->next == file->reach)
         return;
+    file->gaps++;
     program->own = file->next++;
     file->reach = MAX(file->reach, file->next);
     change(program, false);
@@ -158,8 +169,11 @@ static may_yield void add_room(struct program *program, bool truncates)
         return;
     file->reach = MIN(file->reach + more, (uint32_t)CELLS);
     run->additions++;
+    file->gaps++;
     if (!truncates) {
+        file->fallocates++;
         CHECK(kernel_fallocate(program->file, file->reach * CELL_BYTES));
+        file->fallocates--;
         return;
     }
     file->truncates = true;

@@ -17,6 +17,7 @@ struct fuse_errand {
     uint64_t handle;       /* a node that does not exist: its "." leads there */
     const char *name;      /* so does this name in the root of the mount; NULL: it is a directory */
     const char *attribute; /* to be removed; NULL: a lookup is all */
+    bool peeks;            /* at the size that the kernel has, without a question to us */
 };
 
 /* The way to a process that writes notifications (notifier.c). */
@@ -33,8 +34,8 @@ void fuse_notifier_open(struct fuse_notifier *notifier, int socket, int device);
 may_yield int64_t fuse_notifier_write(struct fuse_notifier *notifier, const struct iovec *parts,
                                       int count);
 /* struct fuse_device.visit. */
-may_yield void fuse_notifier_visit(struct fuse_notifier *notifier,
-                                   const struct fuse_errand *errand);
+may_yield int64_t fuse_notifier_visit(struct fuse_notifier *notifier,
+                                      const struct fuse_errand *errand);
 
 struct fuse_aside;
 struct fuse_request;
@@ -66,8 +67,9 @@ struct fuse_device {
     may_yield bool (*adds_name)(const struct fuse_request *request);
     /* by_file: the kernel has named an open file. May be NULL: nobody knows. */
     may_yield enum fuse_lock_state (*has_lock)(const struct fuse_request *request, bool by_file);
-    /* Do that as a program does. Returns when it has ended in any way. May be NULL: nobody can. */
-    may_yield void (*visit)(struct fuse_device *device, const struct fuse_errand *errand);
+    /* Do that as a program does. Returns when it has ended in any way: the size that it has peeked
+     * at, or a negative number. May be NULL: nobody can. */
+    may_yield int64_t (*visit)(struct fuse_device *device, const struct fuse_errand *errand);
     /* Is the calling thread one that makes visits? True also if nobody knows. May be NULL: visits
      * ask for no attributes. */
     bool (*may_be_visitor)(const struct fuse_request *request);

@@ -544,9 +544,9 @@ static may_yield int64_t device_notify(struct fuse_device *device, const struct 
     return fuse_notifier_write(device->notifier, parts, count);
 }
 
-static may_yield void device_visit(struct fuse_device *device, const struct fuse_errand *errand)
+static may_yield int64_t device_visit(struct fuse_device *device, const struct fuse_errand *errand)
 {
-    fuse_notifier_visit(device->notifier, errand);
+    return fuse_notifier_visit(device->notifier, errand);
 }
 
 static may_yield bool device_gone(struct fuse_device *device)

@@ -78,6 +78,7 @@ struct fuse_size {
     uint64_t rights;   /* a hash of the mode and the owners that it surely has; 0: not known */
     uint64_t zeroed;   /* a writeback has zeroed the rest of its page from here on; 0: none has */
     bool cut;          /* the kernel may still take the file for longer */
+    bool unseen;       /* the same; but only a visit or a write ends this (short_read.c) */
     bool undone;       /* a late store may have made it longer, since visits began to bring a cut */
     bool set;          /* by an answer that the kernel takes in any case, and at any later time */
 };
@@ -123,6 +124,7 @@ struct fuse_front {
     struct fuse_names files;              /* and all else */
     struct list holds;                    /* files that LOOKUP holds open for an OPEN (again.c) */
     uint32_t hold_count;
+    uint64_t slow_ns;     /* when the last slow request ended (again.c) */
     struct list drops;    /* of pages (notify.c), */
     struct waitq dropped; /* and one has ended */
     struct list stores;   /* of sizes, on their way to the kernel (notify.c) */

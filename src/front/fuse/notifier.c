@@ -47,6 +47,7 @@ enum deed {
 struct errand {
     uint64_t node;
     uint64_t handle;
+    bool peeks;
     char name[NAME_MAX + 1];
     char attribute[NAME_MAX + 1];
 };
@@ -74,17 +75,30 @@ struct job {
 struct visitor {
     struct errand errand;
     uint32_t device_number;
+    int64_t size; /* negative: it has not peeked */
 };
 
-/* True: the mount is there. We refuse the attribute with EOPNOTSUPP. */
-static bool visit_name(const char *place, const struct errand *errand)
+/* Closes the descriptor. Returns true. */
+static bool leave(struct visitor *visitor, int fd)
 {
+    struct statx status;
+    if (visitor->errand.peeks &&
+        statx(fd, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_SIZE, &status) == 0)
+        visitor->size = (int64_t)status.stx_size;
+    close(fd);
+    return true;
+}
+
+/* True: the mount is there. We refuse the attribute with EOPNOTSUPP. */
+static bool visit_name(struct visitor *visitor, const char *place)
+{
+    const struct errand *errand = &visitor->errand;
     char path[PATH_MAX];
     snprintf(path, sizeof path, "%s/%s", place, errand->name);
     if (*errand->attribute)
         return lremovexattr(path, errand->attribute) == 0 || errno == EOPNOTSUPP;
     const int fd = open(path, O_PATH | O_NOFOLLOW | O_CLOEXEC);
-    return fd >= 0 && close(fd) == 0;
+    return fd >= 0 && leave(visitor, fd);
 }
 
 /* As open(2). */
@@ -100,17 +114,18 @@ static int open_node(int root, uint64_t node)
 }
 
 /* False: we lack the right, or /proc. */
-static bool visit_node(int root, const struct errand *errand)
+static bool visit_node(struct visitor *visitor, int root)
 {
+    const struct errand *errand = &visitor->errand;
+    const bool opens = *errand->attribute || errand->peeks;
     char path[64];
-    const int fd = open_node(root, *errand->attribute ? errand->node : errand->handle);
+    const int fd = open_node(root, opens ? errand->node : errand->handle);
     if (fd < 0)
-        return errno == ESTALE && !*errand->attribute;
+        return errno == ESTALE && !opens;
     snprintf(path, sizeof path, "/proc/self/fd/%d", fd); /* O_PATH does not do for the call */
     const bool done =
         !*errand->attribute || removexattr(path, errand->attribute) == 0 || errno == EOPNOTSUPP;
-    close(fd);
-    return done;
+    return leave(visitor, fd) && done;
 }
 
 /* The root of the mount, or -1. Another file system must not get a handle: it might take the node
@@ -129,22 +144,22 @@ static int open_root(const char *place, uint32_t device_number)
 /* True: the mount is there. */
 static bool visit_at(void *context, const char *place)
 {
-    const struct visitor *visitor = context;
+    struct visitor *visitor = context;
     const int root = open_root(place, visitor->device_number);
-    const bool done = root >= 0 && visit_node(root, &visitor->errand);
+    const bool done = root >= 0 && visit_node(visitor, root);
     if (root >= 0)
         close(root);
-    return done || (*visitor->errand.name ? visit_name(place, &visitor->errand) : root >= 0);
+    return done || (*visitor->errand.name ? visit_name(visitor, place) : root >= 0);
 }
 
 static int64_t do_visit(void *arg)
 {
     const struct job *job = arg;
-    struct visitor visitor = {.device_number = job->message.device_number};
+    struct visitor visitor = {.device_number = job->message.device_number, .size = -1};
     memcpy(&visitor.errand, job->message.data, sizeof visitor.errand);
     if (!visit_at(&visitor, job->mountpoint)) /* it was moved or covered */
         fuse_each_place(visitor.device_number, visit_at, &visitor);
-    return 0;
+    return visitor.size + 1; /* -1 would mean an error */
 }
 
 static may_yield void job_fiber(void *arg)
@@ -298,12 +313,12 @@ int64_t fuse_notifier_write(struct fuse_notifier *notifier, const struct iovec *
     return ask(notifier, WRITES, parts, count);
 }
 
-void fuse_notifier_visit(struct fuse_notifier *notifier, const struct fuse_errand *errand)
+int64_t fuse_notifier_visit(struct fuse_notifier *notifier, const struct fuse_errand *errand)
 {
-    struct errand sent = {.node = errand->node, .handle = errand->handle};
+    struct errand sent = {.node = errand->node, .handle = errand->handle, .peeks = errand->peeks};
     snprintf(sent.name, sizeof sent.name, "%s", errand->name ? errand->name : "");
     snprintf(sent.attribute, sizeof sent.attribute, "%s",
              errand->attribute ? errand->attribute : "");
     /* Its requests tell how far it has come. */
-    (void)ask(notifier, VISITS, &(struct iovec){&sent, sizeof sent}, 1);
+    return ask(notifier, VISITS, &(struct iovec){&sent, sizeof sent}, 1) - 1;
 }

@@ -38,7 +38,7 @@
  * answer later. So it is told again, for ANSWER_LATE_NS after that answer. About an inode that it
  * knows, it drops such answers itself.
  *
- * No notification tells a smaller size. A read finds the end by itself, and stat(2) gets our
+ * No notification tells a smaller size. A read finds the end (short_read.c), and stat(2) gets our
  * answer. But lseek(SEEK_END) would give the old end. So before the first one after a cut, a visit
  * brings the size (visit.c), again and again until the kernel had nothing to forget meanwhile.
  * The first visit does not count: a late answer with the old size may make the kernel drop it.
@@ -125,7 +125,7 @@ static may_yield void notice_fiber(void *arg)
     notice->done = true;
     list_remove(&notice->link);
     if (notice->undoes && notice->undoes->ino == notice->ino)
-        notice->undoes->undone = notice->undoes->cut = true;
+        notice->undoes->undone = notice->undoes->cut = notice->undoes->unseen = true;
     waitq_wake_all(&notice->wait);
     fuse_notice_put(notice);
 }
@@ -195,6 +195,7 @@ static void size_set(struct fuse_front *front, struct fuse_size size)
         size.cut = size.cut || (store->ino == size.ino && store->undoes);
     }
     size.set |= row->set && row->ino == size.ino && row->size == size.size;
+    size.unseen = row->ino == size.ino ? row->unseen || size.size < row->size : size.cut;
     size.undone = row->undone && row->ino == size.ino;
     size.zeroed = row->ino == size.ino ? row->zeroed : 0;
     *row = size;
@@ -219,6 +220,14 @@ void fuse_note_end(struct fuse_front *front, uint64_t ino, uint64_t end)
     size->set = false;
 }
 
+void fuse_note_written(struct fuse_front *front, uint64_t ino, uint64_t end)
+{
+    struct fuse_size *size = size_row(front, ino);
+    if (size->ino == ino && size->set && !size->cut)
+        size->unseen = false; /* the call that has set the size had the lock, so it has ended */
+    fuse_note_end(front, ino, end);
+}
+
 uint64_t *fuse_size_zeroed(struct fuse_front *front, uint64_t ino)
 {
     struct fuse_size *size = size_row(front, ino);
@@ -241,6 +250,20 @@ void fuse_note_short(struct fuse_front *front, const struct client_file *file, u
         (attr.size <= end || fuse_tail_at_risk(front, attr.ino)))
         size_set(front, (struct fuse_size){
                             .ino = attr.ino, .size = end, .cut = true, .rights = size->rights});
+}
+
+bool fuse_may_be_longer(struct fuse_front *front, uint64_t ino, uint64_t end)
+{
+    const struct fuse_size *size = size_row(front, ino);
+    return size->ino == ino ? size->unseen || end < size->size
+                            : client_has_shrunk(front->client, ino);
+}
+
+void fuse_note_seen(struct fuse_front *front, uint64_t ino, uint64_t seen)
+{
+    struct fuse_size *size = size_row(front, ino);
+    if (size->ino == ino && seen <= size->size)
+        size->unseen = false;
 }
 
 uint64_t fuse_kernel_size(struct fuse_front *front, uint64_t ino)

@@ -128,16 +128,17 @@ static void unlock(void)
     waitq_wake_all(&test.unlocked);
 }
 
-static void kernel_visit(struct fuse_device *self, const struct fuse_errand *errand)
+static int64_t kernel_visit(struct fuse_device *self, const struct fuse_errand *errand)
 {
     const char *name = errand->name, *attribute = errand->attribute;
     test.visits++;
     kernel_send_as(FUSE_LOOKUP, 1, OTHERS, slice_of(name, strlen(name) + 1));
     if (!attribute)
-        return;
+        return -1;
     lock();
     kernel_send_as(FUSE_REMOVEXATTR, test.ino, OTHERS, slice_of(attribute, strlen(attribute) + 1));
     unlock();
+    return -1;
 }
 
 /* A program opens the file by CREATE, and writes so many bytes. Nothing else is known of it. */
@@ -469,7 +470,7 @@ static void tails(void **state)
 /* ---- lseek after a cut ----------------------------------------------------------------------- */
 
 /* Its thread takes the answer, and ends a while later. */
-static void kernel_look(struct fuse_device *self, const struct fuse_errand *errand)
+static int64_t kernel_look(struct fuse_device *self, const struct fuse_errand *errand)
 {
     const uint64_t version = test.version;
     if (test.in_look)
@@ -479,6 +480,7 @@ static void kernel_look(struct fuse_device *self, const struct fuse_errand *erra
     if (test.version == version)
         test.size = test.looked;
     fiber_sleep(10 * NS_PER_MS);
+    return -1;
 }
 
 static enum fuse_lock_state seeker_has_lock(const struct fuse_request *request, bool by_file)
@@ -500,10 +502,10 @@ static void file_grows_again(void)
     CHECK(client_setattr(test.front.client, &fake_cred, test.ino, &set, &attr) == 0);
 }
 
-static void file_grows_twice(struct fuse_device *self, const struct fuse_errand *errand)
+static int64_t file_grows_twice(struct fuse_device *self, const struct fuse_errand *errand)
 {
     test.in_look = test.visits < 2 ? file_grows_again : NULL;
-    kernel_look(self, errand);
+    return kernel_look(self, errand);
 }
 
 static void seeks_begin(uint32_t flags)
@@ -556,9 +558,31 @@ static void late_store_body(void)
     CHECK(test.size == 8000);
 }
 
+/* T11 in tail.c. The kernel has not taken the end of a short READ. */
+static void late_writeback_body(void)
+{
+    static const uint8_t page[4096];
+    struct wire_attr attr;
+    seeks_begin(O_RDWR);
+    const struct fuse_read_in read = {.fh = test.fh, .offset = 4096, .size = 4096};
+    kernel_send(FUSE_READ, test.ino, &read, sizeof read);
+    for (uint64_t offset = 4096; offset < 9000; offset += sizeof page) {
+        const struct fuse_write_in in = {.fh = test.fh,
+                                         .offset = offset,
+                                         .size = (uint32_t)MIN(9000 - offset, sizeof page),
+                                         .write_flags = FUSE_WRITE_CACHE};
+        const struct fuse_in_header head = {
+            .opcode = FUSE_WRITE, .unique = ASKER, .nodeid = test.ino};
+        struct fuse_request request = test_request(&test.front, &test.device);
+        CHECK(test_serve(&request, head, slice_of(&in, sizeof in), slice_of(page, in.size), NULL));
+    }
+    CHECK(client_getattr(test.front.client, &fake_cred, test.ino, &attr) == 0 && attr.size == 8000);
+}
+
 static void seeks(void **state)
 {
-    void (*const bodies[])(void) = {no_row_body, old_answer_body, growth_body, late_store_body};
+    void (*const bodies[])(void) = {no_row_body, old_answer_body, growth_body, late_store_body,
+                                    late_writeback_body};
     for (uint32_t i = 0; i < ARRAY_COUNT(bodies); i++)
         fake_play(23, bodies[i]);
 }

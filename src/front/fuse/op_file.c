@@ -13,6 +13,7 @@
 #include "front/fuse/idmap.h"
 #include "front/fuse/owner.h"
 #include "front/fuse/share.h"
+#include "front/fuse/short_read.h"
 #include "front/fuse/tail.h"
 #include "front/fuse/visit.h"
 
@@ -382,6 +383,7 @@ int fuse_op_read(struct fuse_request *request)
     struct client_inode *pages;
     struct client_data data;
     struct fuse_passage passage;
+    struct fuse_short ending = {0};
     int result = take_file(request, &in, sizeof in, &file);
     if (result < 0)
         return result;
@@ -399,7 +401,9 @@ int fuse_op_read(struct fuse_request *request)
     }
     const struct file_time before =
         client_access_time(request->front->client, request->head.nodeid);
-    result = read_fresh(file, &in, pages, &data);
+    while ((result = read_fresh(file, &in, pages, &data)) == 0 && data.bytes < in.size &&
+           fuse_short_is_early(request, &ending, file, &in, data.bytes))
+        client_data_fini(&data);
     if (result == 0) {
         fuse_was_read(request, before);
         if (data.bytes < in.size)
@@ -409,6 +413,9 @@ int fuse_op_read(struct fuse_request *request)
         client_data_fini(&data);
     }
     fuse_passage_end(request->front, &passage);
+    if (result < 0 && !request->replied && ending.has_brought) /* visits wait for the pages */
+        result = fuse_reply_error(request, result);
+    fuse_short_end(request->front, &ending);
     pages_end(request, pages, in.offset, in.size);
     return result;
 }
@@ -574,7 +581,8 @@ static may_yield int serve_write(struct fuse_request *request, struct client_fil
     const bool doubts = by_pages && written && !misplaced && fuse_passage_mend(request, passage);
     fuse_passage_end(request->front, passage);
     if (result >= 0 && !request->replied) {
-        fuse_note_end(request->front, request->head.nodeid, in.offset + in.size);
+        (in.write_flags & FUSE_WRITE_CACHE ? fuse_note_end : fuse_note_written)(
+            request->front, request->head.nodeid, in.offset + in.size);
         result = fuse_reply_written(request, in.size);
     } else if (result == -EPERM && (in.write_flags & FUSE_WRITE_CACHE)) {
         result = refuse_page(request, &in);

@@ -13,6 +13,8 @@ struct fuse_request;
 void fuse_note_size(struct fuse_front *front, const struct wire_attr *attr);
 /* The kernel takes a file to reach this far at least: it has written there, or listed the file. */
 void fuse_note_end(struct fuse_front *front, uint64_t ino, uint64_t end);
+/* The same for a write(2). */
+void fuse_note_written(struct fuse_front *front, uint64_t ino, uint64_t end);
 /* The size that the kernel has, or is being told. 0 also if that is not known. */
 uint64_t fuse_kernel_size(struct fuse_front *front, uint64_t ino);
 /* The field `zeroed` of the file's row (T9 in tail.c). NULL: the file has no row. */
@@ -21,6 +23,10 @@ uint64_t *fuse_size_zeroed(struct fuse_front *front, uint64_t ino);
 bool fuse_size_is_set(struct fuse_front *front, uint64_t ino);
 /* A READ has found the end of the file here. The kernel may take that for its size. */
 void fuse_note_short(struct fuse_front *front, const struct client_file *file, uint64_t end);
+/* May the kernel's size be greater than that? */
+bool fuse_may_be_longer(struct fuse_front *front, uint64_t ino, uint64_t end);
+/* A visit has found that size in the kernel. */
+void fuse_note_seen(struct fuse_front *front, uint64_t ino, uint64_t seen);
 /* Tell the kernel that the file has the size of attr at least, which is not 0. */
 enum fuse_store {
     FUSE_STORE_DROPS = 1,   /* all pages go first */

@@ -43,6 +43,7 @@
  *     such zeroes, the page is dropped after the answer. Until then writebacks leave them out.
  * T10. link(2) asks only to check rights, and may have the lock of the root, which a visit needs.
  *     If none comes, its question brings no size. Its LINK does, as in T3 and T7.
+ * T11. A writeback makes no file longer. The kernel's size may be from before a cut.
  *
  * Limits. After T5, or if no visit is possible, a writer that stands still may zero true bytes.
  * T6 needs a visit. In T9 the kernel may have the new size before the answer, and drops nothing
@@ -66,25 +67,27 @@
 
 /* ---- questions for the size ------------------------------------------------------------------ */
 
-static bool has_writers(struct fuse_front *front, uint64_t ino)
+bool fuse_tail_has_writers(struct fuse_front *front, uint64_t ino)
 {
     return client_is_mixed(front->client, ino) || fuse_size_is_set(front, ino); /* T7 */
 }
 
 bool fuse_tail_at_risk(struct fuse_front *front, uint64_t ino)
 {
-    return has_writers(front, ino) && client_has_grown(front->client, ino);
+    return fuse_tail_has_writers(front, ino) && client_has_grown(front->client, ino);
 }
 
 bool fuse_tail_grows(struct fuse_front *front, const struct wire_attr *attr)
 {
-    return has_writers(front, attr->ino) && attr->size > fuse_kernel_size(front, attr->ino);
+    return fuse_tail_has_writers(front, attr->ino) &&
+           attr->size > fuse_kernel_size(front, attr->ino);
 }
 
 /* T6 */
 bool fuse_tail_shrinks(struct fuse_front *front, const struct wire_attr *attr)
 {
-    return has_writers(front, attr->ino) && fuse_is_cut(front, attr) && !PLANT(FUSE_CUT_UNGUARDED);
+    return fuse_tail_has_writers(front, attr->ino) && fuse_is_cut(front, attr) &&
+           !PLANT(FUSE_CUT_UNGUARDED);
 }
 
 /* A listing has no attributes of open files (client/op_readdir.c). */
@@ -199,9 +202,24 @@ static may_yield int write_around(struct client_file *file, uint64_t offset, str
 }
 
 /* A writeback ends within a page only at the kernel's size. */
+/* T11 */
+static uint32_t bytes_in_file(struct fuse_front *front, const struct client_file *file,
+                              uint64_t offset, uint32_t bytes)
+{
+    struct wire_attr attr;
+    client_file_attr(file, &attr);
+    if (offset + bytes <= attr.size || !fuse_size_zeroed(front, attr.ino) || /* it has no row */
+        !fuse_is_cut(front, &attr))
+        return bytes;
+    return (uint32_t)(MAX(attr.size, offset) - offset);
+}
+
 int fuse_tail_write_back(struct fuse_request *request, struct client_file *file, uint64_t offset,
                          struct buf_slice data)
 {
+    data.bytes = bytes_in_file(request->front, file, offset, data.bytes);
+    if (data.bytes == 0)
+        return 0;
     const struct fuse_span *tail = fuse_through_tail(request->front, request->head.nodeid);
     uint64_t *zeroed = fuse_size_zeroed(request->front, request->head.nodeid);
     const uint64_t end = offset + data.bytes;

@@ -13,7 +13,9 @@ struct fuse_request;
 struct fuse_visit;
 struct fuse_write_in;
 
-/* Do programs write the file through pages, and may the kernel's size lack bytes of others? */
+/* Do programs write the file through pages, or may a call still set its size (T7)? */
+bool fuse_tail_has_writers(struct fuse_front *front, uint64_t ino);
+/* Is that so, and may the kernel's size lack bytes of others? */
 bool fuse_tail_at_risk(struct fuse_front *front, uint64_t ino);
 /* Do programs write it so, and is this size greater than the kernel's? Or may it be smaller? */
 bool fuse_tail_grows(struct fuse_front *front, const struct wire_attr *attr);

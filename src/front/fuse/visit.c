@@ -15,6 +15,9 @@
  * and we answer with the file or directory. It takes the attributes before it sees that this is
  * another node (fuse_get_dentry), and gives up.
  *
+ * To learn the size that the kernel has, it opens the file and calls statx(2) with a flag that
+ * forbids a question to us (short_read.c).
+ *
  * Handles need CAP_DAC_READ_SEARCH. Without it, the notifier finds a file by a secret name in the
  * root of the mount. It cannot find a directory so: the kernel would move it to that name.
  *
@@ -63,6 +66,11 @@ struct fuse_visit {
     bool arrived;   /* its last request has come */
     bool withheld;  /* the look came, but the size was one that it may not bring */
     bool ended;
+    bool peeks;
+    const struct client_file *file; /* of a READ, while that waits for the visit (short_read.c) */
+    uint64_t end;                   /* the greatest size that it may bring */
+    int64_t size;                   /* that it has peeked at; negative: none */
+    bool is_for_read;
     struct waitq changed;
     char attribute[NAME_BYTES];
 };
@@ -89,9 +97,9 @@ static may_yield void call_fiber(void *arg)
         .handle = visit->handle,
         .name = visit->dir ? NULL : name_of(visit),
         .attribute = visit->locks ? visit->attribute : NULL,
+        .peeks = visit->peeks,
     };
-    if (device->visit)
-        device->visit(device, &errand);
+    visit->size = device->visit ? device->visit(device, &errand) : -1;
     list_remove(&visit->link);
     visit->ended = true;
     put(visit);
@@ -246,6 +254,61 @@ int fuse_visit_dir(struct fuse_front *front, uint64_t node, uint64_t deadline_ns
     return await_look(visit, deadline_ns);
 }
 
+/* Its name is its own, because the one before may still wait for the READ. The caller puts it. */
+static may_yield struct fuse_visit *visit_for_read(struct fuse_front *front,
+                                                   const struct client_file *file, bool peeks,
+                                                   uint64_t end, uint64_t deadline_ns)
+{
+    struct fuse_visit *visit = visit_new(front, client_file_ino(file), true);
+    visit->locks = false;
+    visit->is_for_read = true;
+    visit->peeks = peeks;
+    visit->file = file;
+    visit->end = end;
+    await(visit, peeks ? &visit->ended : &visit->arrived, deadline_ns);
+    visit->file = NULL;
+    return visit;
+}
+
+int fuse_visit_size(struct fuse_front *front, const struct client_file *file, uint64_t deadline_ns,
+                    uint64_t *ret_size)
+{
+    struct fuse_visit *visit = visit_for_read(front, file, true, 0, deadline_ns);
+    const int result = !visit->ended ? -ERR_TIMED_OUT : visit->size < 0 ? -EOPNOTSUPP : 0;
+    if (result == 0) {
+        *ret_size = (uint64_t)visit->size;
+        fuse_note_seen(front, visit->ino, *ret_size);
+    }
+    put(visit);
+    return result;
+}
+
+void fuse_visit_shorten(struct fuse_front *front, const struct client_file *file, uint64_t end,
+                        uint64_t deadline_ns)
+{
+    put(visit_for_read(front, file, false, end, deadline_ns));
+}
+
+static struct fuse_visit *shortening(struct fuse_front *front, uint64_t ino)
+{
+    struct fuse_visit *visit;
+    list_for_each (visit, &front->visits, link) {
+        if (visit->ino == ino && visit->is_for_read && !visit->peeks && visit->arrived)
+            return visit;
+    }
+    return NULL;
+}
+
+void fuse_visit_await_shortened(struct fuse_front *front, uint64_t ino)
+{
+    const uint64_t end_ns = env_now_ns() + RETURN_NS;
+    for (struct fuse_visit *visit; env_now_ns() < end_ns && (visit = shortening(front, ino));) {
+        visit->refs++;
+        await(visit, &visit->ended, end_ns);
+        put(visit);
+    }
+}
+
 void fuse_visit_await(struct fuse_front *front, uint64_t ino)
 {
     struct fuse_visit *visit;
@@ -297,12 +360,40 @@ static may_yield int look_up_dir(struct fuse_request *request, struct fuse_visit
     return result < 0 ? result : fuse_reply_node(request, &attr, node);
 }
 
+/* tells: else the kernel is to drop the attributes. */
+static may_yield int reply_file(struct fuse_request *request, const struct wire_attr *attr,
+                                bool tells)
+{
+    struct fuse_entry_out entry = {.nodeid = attr->ino}; /* valid for no time (V1) */
+    if (tells)
+        fuse_note_visit(request->front, attr);
+    else
+        fuse_forget_attr(request, attr->ino);
+    fuse_idmap_told(request, attr->ino, attr);
+    fuse_attr_encode(attr, &entry.attr);
+    entry.attr.ino = fuse_shown_ino(request->front, attr->ino);
+    return fuse_reply(request, &entry, sizeof entry);
+}
+
+/* E2 in short_read.c */
+static may_yield int look_up_for_read(struct fuse_request *request, struct fuse_visit *visit)
+{
+    struct wire_attr attr;
+    if (!visit->file)
+        return -ERR_CANCELED;
+    client_file_attr(visit->file, &attr);
+    visit->arrived = true;
+    waitq_wake_all(&visit->changed);
+    return reply_file(request, &attr, !visit->peeks && attr.size <= visit->end);
+}
+
 int fuse_visit_lookup(struct fuse_request *request, struct fuse_visit *visit)
 {
     if (visit->dir)
         return look_up_dir(request, visit);
+    if (visit->is_for_read)
+        return look_up_for_read(request, visit);
     struct wire_attr attr;
-    struct fuse_entry_out entry;
     visit->refs++;
     int result = client_getattr(request->front->client, &request->cred, visit->ino, &attr);
     if (result == 0 && !visit->locks)
@@ -313,17 +404,7 @@ int fuse_visit_lookup(struct fuse_request *request, struct fuse_visit *visit)
     visit->arrived = visit->arrived || tells;
     visit->withheld = result == 0 && !tells;
     put(visit);
-    if (result < 0)
-        return result;
-    if (tells)
-        fuse_note_visit(request->front, &attr);
-    else
-        fuse_forget_attr(request, attr.ino);             /* so the kernel drops the size */
-    entry = (struct fuse_entry_out){.nodeid = attr.ino}; /* valid for no time (V1) */
-    fuse_idmap_told(request, attr.ino, &attr);
-    fuse_attr_encode(&attr, &entry.attr);
-    entry.attr.ino = fuse_shown_ino(request->front, attr.ino);
-    return fuse_reply(request, &entry, sizeof entry);
+    return result < 0 ? result : reply_file(request, &attr, tells);
 }
 
 int fuse_visit_stay(struct fuse_request *request, struct fuse_visit *visit)

@@ -26,6 +26,16 @@ may_yield must_check int fuse_visit_look(struct fuse_front *front, uint64_t ino,
 /* The same for the directory that the kernel knows by this node. */
 may_yield must_check int fuse_visit_dir(struct fuse_front *front, uint64_t node,
                                         uint64_t deadline_ns);
+/* For a READ that has pages of the file locked: the size that the kernel has. Errors as for
+ * fuse_visit_lock. */
+may_yield must_check int fuse_visit_size(struct fuse_front *front, const struct client_file *file,
+                                         uint64_t deadline_ns, uint64_t *ret_size);
+/* The same: bring the size, unless it is greater than end. Returns when the answer is on its way to
+ * the kernel, or at the deadline. */
+may_yield void fuse_visit_shorten(struct fuse_front *front, const struct client_file *file,
+                                  uint64_t end, uint64_t deadline_ns);
+/* After the READ's answer: wait until such visits have ended; for a second at most. */
+may_yield void fuse_visit_await_shortened(struct fuse_front *front, uint64_t ino);
 /* Wait for the end of a visit of the inode, if one is under way; for a second at most. */
 may_yield void fuse_visit_await(struct fuse_front *front, uint64_t ino);
 

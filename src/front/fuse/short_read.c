@@ -1,0 +1,87 @@
+/* SPDX-License-Identifier: MIT */
+/* Reads of pages that end before the kernel's size.
+ *
+ * Problem. A program has passed the kernel's check of the size, and then the file is cut. Its READ
+ * gets fewer bytes than it wants. Linux fills the pages up with zeroes, and should take the end for
+ * the new size. But it does not if it has heard anything of the inode since it sent the READ, or
+ * while a truncation runs here (fuse_read_update_size). The program then reads zeroes up to the old
+ * size. `cat f` beside `echo hello > f` is enough. No error would make Linux begin the call anew.
+ *
+ * Way. The answer waits until the kernel's size is small enough. A visit looks at that size
+ * (visit.c). If it is too large, another visit brings the true one. Linux notes it at once, and
+ * then waits for the pages that the READ has locked. So that visit ends only after the answer.
+ *
+ *     READ -> short -> the kernel's size? -> too large -> bring the size -> read again --.
+ *               ^              `-> small enough -> answer                                |
+ *               `------------------------------------------------------------------------'
+ *
+ * Invariants.
+ * E1. No visit is made for the usual end of a file. One is if the READ gets nothing, or if a
+ *     smaller size was noted, and the kernel has not been seen to have it (notify.c).
+ * E2. These visits ask no server. A recall may wait for the READ's pages, and a server for that.
+ * E3. Who brings the size zeroes the rest of the last page afterwards. So no other answer about the
+ *     inode leaves until he has ended, and writers are kept out (T6 in tail.c).
+ *
+ * Limits. The answer leaves after WAIT_NS in any case: a writer here may have the lock, and wait
+ * for the READ's page. It leaves at once if no visit is possible. A reader who stands still between
+ * his page and the size gets zeroes if the file grows meanwhile. */
+#include "front/fuse/short_read.h"
+
+#include "base/plant.h"
+#include "front/fuse/tail.h"
+#include "front/fuse/visit.h"
+
+#define WAIT_NS      (250 * NS_PER_MS) /* a recall may wait for it, and then for a writeback */
+#define PAUSE_MIN_NS (50 * NS_PER_US)
+#define PAUSE_MAX_NS (10 * NS_PER_MS)
+
+/* E3. A call that has the lock may be the truncation. The kernel then gets the size from that. */
+static may_yield bool keeps_writers_out(struct fuse_front *front, uint64_t ino,
+                                        struct fuse_short *state)
+{
+    return state->lock || !fuse_tail_has_writers(front, ino) ||
+           fuse_visit_lock(front, ino, env_now_ns() + state->pause_ns, &state->lock) == 0;
+}
+
+/* The kernel may have dropped the last visit's answer, or taken a late size after it. */
+static may_yield void bring_size(struct fuse_front *front, struct fuse_short *state,
+                                 const struct client_file *file, uint64_t end)
+{
+    if (state->has_brought)
+        fiber_sleep(state->pause_ns);
+    else
+        fuse_drop_begins(front, &state->drop, client_file_ino(file)); /* E3 */
+    state->has_brought = true;
+    fuse_visit_shorten(front, file, end, state->deadline_ns);
+}
+
+bool fuse_short_is_early(struct fuse_request *request, struct fuse_short *state,
+                         const struct client_file *file, const struct fuse_read_in *in,
+                         uint32_t bytes)
+{
+    struct fuse_front *front = request->front;
+    const uint64_t ino = request->head.nodeid, end = in->offset + bytes;
+    uint64_t size;
+    if ((in->read_flags & FUSE_READ_LOCKOWNER) || /* only a direct read names one */
+        (bytes > 0 && !fuse_may_be_longer(front, ino, end)) ||
+        PLANT(FUSE_SHORT_READ_EARLY)) /* E1 */
+        return false;
+    state->deadline_ns = state->deadline_ns ? state->deadline_ns : env_now_ns() + WAIT_NS;
+    if (request->replied || env_now_ns() >= state->deadline_ns ||
+        fuse_visit_size(front, file, state->deadline_ns, &size) < 0 || size <= end)
+        return false;
+    state->pause_ns = MIN(MAX(2 * state->pause_ns, PAUSE_MIN_NS), PAUSE_MAX_NS);
+    if (keeps_writers_out(front, ino, state))
+        bring_size(front, state, file, end);
+    return true;
+}
+
+void fuse_short_end(struct fuse_front *front, struct fuse_short *state)
+{
+    if (state->has_brought) {
+        fuse_visit_await_shortened(front, state->drop.ino);
+        fuse_drop_ends(front, &state->drop);
+    }
+    if (state->lock)
+        fuse_visit_unlock(state->lock);
+}
