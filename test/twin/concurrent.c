@@ -24,7 +24,6 @@ enum {
     ROUND_MS = 1000,
     HANGS_MS = 60000,
     EVENTS_MAX = 20000, /* of a worker */
-    KINDS = 8,
     STEPS_MAX = 10000000,
     SHOWN = 10, /* events before one that does not fit, and after */
 };
@@ -52,8 +51,8 @@ static const char *const action_names[ACTIONS] = {"read", "set", "make", "remove
 /* ---- workers ---- */
 
 /* PLANT_STALE: what was read stays true for a second. */
-static bool answer_stale(const struct event *event, struct event old[KINDS][REGISTERS_EACH],
-                         uint64_t *value)
+static bool answer_stale(const struct event *event,
+                         struct event old[REGISTER_KINDS][REGISTERS_EACH], uint64_t *value)
 {
     struct event *last = &old[event->kind][event->index];
     if (event->action != ACTION_READ || last->at_ns + NS_PER_S < event->at_ns)
@@ -82,7 +81,7 @@ static bool expected(const struct event *event)
 static void register_step(const struct twin *twin, struct round *round, struct event event,
                           struct place *place, struct random *random)
 {
-    static struct event old[KINDS][REGISTERS_EACH]; /* each worker is a process */
+    static struct event old[REGISTER_KINDS][REGISTERS_EACH]; /* each worker is a process */
     const struct register_kind *kind = &register_kinds[event.kind];
     uint32_t number = round->counts[event.worker]++;
     event.action = (uint8_t)draw_action(kind, random);
@@ -106,24 +105,24 @@ static no_return void work(const struct twin *twin, struct round *round, uint32_
                            uint64_t seed)
 {
     struct random random;
-    struct place places[KINDS][REGISTERS_EACH];
+    struct place places[REGISTER_KINDS][REGISTERS_EACH];
     random_init(&random, hash_u64(seed) + worker);
-    for (uint32_t kind = 0; kind < register_kinds_count; kind++) {
-        for (uint32_t i = 0; i < REGISTERS_EACH; i++)
+    for (uint32_t kind = 0; kind < REGISTER_KINDS; kind++) {
+        for (uint32_t i = 0; i < REGISTERS_EACH && has(twin, register_kinds[kind].feature); i++)
             place_open(twin, &places[kind][i], worker, kind, i);
     }
     uint64_t deadline = now_ns() + ROUND_MS * NS_PER_MS;
     for (uint32_t number = 0; now_ns() < deadline && round->counts[worker] < EVENTS_MAX; number++) {
-        uint32_t kind = (uint32_t)random_below(&random, register_kinds_count + 2);
+        uint32_t kind = (uint32_t)random_below(&random, REGISTER_KINDS + 2);
         uint32_t index = (uint32_t)random_below(&random, REGISTERS_EACH);
-        enum feature feature = kind < register_kinds_count    ? register_kinds[kind].feature
-                               : kind == register_kinds_count ? FEATURE_APPEND
-                                                              : FEATURE_LISTS;
+        enum feature feature = kind < REGISTER_KINDS    ? register_kinds[kind].feature
+                               : kind == REGISTER_KINDS ? FEATURE_APPEND
+                                                        : FEATURE_LISTS;
         if (!has(twin, feature))
             continue;
         struct event event = {
             .kind = (uint8_t)kind, .index = (uint8_t)index, .worker = (uint8_t)worker};
-        if (kind < register_kinds_count)
+        if (kind < REGISTER_KINDS)
             register_step(twin, round, event, &places[kind][index], &random);
         else if (feature == FEATURE_APPEND)
             append_step(twin, &round->appends, worker, &random);
@@ -204,10 +203,10 @@ static void judge_register(const struct twin *twin, const struct event *events, 
 }
 
 static void judge(const struct twin *twin, const struct round *round,
-                  uint64_t values[KINDS][REGISTERS_EACH])
+                  uint64_t values[REGISTER_KINDS][REGISTERS_EACH])
 {
     struct event *events = calloc((size_t)twin->workers * EVENTS_MAX, sizeof *events);
-    for (uint32_t at = 0; at < register_kinds_count * REGISTERS_EACH; at++) {
+    for (uint32_t at = 0; at < REGISTER_KINDS * REGISTERS_EACH; at++) {
         uint32_t kind = at / REGISTERS_EACH, index = at % REGISTERS_EACH, count = 0;
         for (uint32_t worker = 0; worker < twin->workers; worker++) {
             for (uint32_t i = 0; i < round->counts[worker]; i++) {
@@ -228,9 +227,10 @@ static void judge(const struct twin *twin, const struct round *round,
 /* ---- the round ---- */
 
 /* Make all registers and give them a first value. */
-static void prepare(const struct twin *twin, uint64_t values[KINDS][REGISTERS_EACH])
+static void prepare(const struct twin *twin, uint64_t values[REGISTER_KINDS][REGISTERS_EACH])
 {
-    for (uint32_t at = 0; at < register_kinds_count * REGISTERS_EACH; at++) {
+    list_make(twin);
+    for (uint32_t at = 0; at < REGISTER_KINDS * REGISTERS_EACH; at++) {
         uint32_t kind = at / REGISTERS_EACH, index = at % REGISTERS_EACH;
         const struct register_kind *registers = &register_kinds[kind];
         struct place place;
@@ -243,17 +243,13 @@ static void prepare(const struct twin *twin, uint64_t values[KINDS][REGISTERS_EA
                          : registers->act[ACTION_READ](&place, &values[kind][index]);
         if (result < 0)
             difference(twin, "set %s: %s", place.path, strerrorname_np(-result));
-        if (place.mapping)
-            munmap(place.mapping, MAPPING_BYTES);
-        if (place.fd >= 0)
-            close(place.fd);
+        place_close(&place);
     }
-    list_make(twin);
 }
 
 void concurrent_round(struct twin *twin, uint64_t seed)
 {
-    uint64_t values[KINDS][REGISTERS_EACH] = {0};
+    uint64_t values[REGISTER_KINDS][REGISTERS_EACH] = {0};
     struct round *round = share(sizeof *round);
     pid_t pids[WORKERS_MAX];
     int ends[2]; /* the workers hold one end; nobody does when all have ended */
@@ -285,11 +281,11 @@ void concurrent_round(struct twin *twin, uint64_t seed)
 uint64_t concurrent_counts(const struct twin *twin)
 {
     uint64_t sum = 0;
-    for (uint32_t kind = 0; kind < register_kinds_count + 2; kind++) {
+    for (uint32_t kind = 0; kind < REGISTER_KINDS + 2; kind++) {
         uint64_t count = twin->shared->concurrent[kind];
-        const char *name = kind < register_kinds_count    ? register_kinds[kind].name
-                           : kind == register_kinds_count ? "appends"
-                                                          : "lists";
+        const char *name = kind < REGISTER_KINDS    ? register_kinds[kind].name
+                           : kind == REGISTER_KINDS ? "appends"
+                                                    : "lists";
         if (count)
             printf("%s %llu, ", name, (unsigned long long)count);
         sum += count;

@@ -10,13 +10,25 @@
 /* A register is a piece of the file system that holds one number: 0 is absence. */
 enum action { ACTION_READ, ACTION_SET, ACTION_MAKE, ACTION_REMOVE, ACTIONS };
 
-enum { REGISTERS_EACH = 4 };
+enum { REGISTERS_EACH = 4, REGISTER_KINDS = 21 };
+
+/* What is there, and what each worker has open, while a round lasts. */
+enum shape {
+    SHAPE_NAME,      /* nothing */
+    SHAPE_FILE,      /* for reading and writing */
+    SHAPE_HALVES,    /* a file, once for reading and once for writing */
+    SHAPE_WORDS,     /* one file for all registers of the kind, which is also mapped */
+    SHAPE_DIRECTORY, /* with a file in it */
+};
 
 /* One worker's way to one register. */
 struct place {
     char path[FULL_BYTES];
     char spare[FULL_BYTES]; /* a name of its own, to be renamed to path */
+    const char *name;       /* the last part of path */
+    int top;                /* the directory that has it */
     int fd;
+    int writer;       /* SHAPE_HALVES; else -1 */
     uint8_t *mapping; /* NULL: none */
     uint64_t offset;
     bool sync;
@@ -28,17 +40,19 @@ struct place {
 struct register_kind {
     const char *name;
     enum feature feature;
+    enum shape shape;
     /* Do it. *value: what to write; then what is there, as a read would say. Returns 0 or -errno.
      * NULL: this kind has no such action. */
     int (*act[ACTIONS])(struct place *place, uint64_t *value);
     const char *ways[2]; /* even and odd turns; "": there is one way only */
+    bool is_guest;       /* some of its registers are parts of inodes on which other kinds work */
 };
 
-extern const struct register_kind register_kinds[];
-extern const uint32_t register_kinds_count;
+extern const struct register_kind register_kinds[REGISTER_KINDS];
 
 void place_open(const struct twin *twin, struct place *place, uint32_t worker, uint32_t kind,
                 uint32_t index);
+void place_close(struct place *place);
 
 /* ---- appends ---- */
 

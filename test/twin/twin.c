@@ -25,7 +25,7 @@
  *  - a read that overlaps a write: each 8 bytes are old or new
  * Errors are compared exactly: all file systems of Linux agree on them, since the kernel decides.
  *
- * Limits. All mounts are on this machine. One user. */
+ * Limits. All mounts are on this machine. All changes are made by one user. */
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -222,6 +222,8 @@ static void look_around(struct twin *twin)
     }
     close(fd);
     directory_path(twin, twin->mounts_count, path);
+    if (geteuid() != 0)
+        twin->features &= ~(1u << FEATURE_OWNERS);
     if (has(twin, FEATURE_XATTRS) && setxattr(path, "user.a", "", 0, 0) < 0) {
         printf("without xattrs: the model has none (a tmpfs has them since Linux 6.6)\n");
         twin->features &= ~(1u << FEATURE_XATTRS);

@@ -35,6 +35,7 @@ enum {
     X(STATS, "stats", "size, mode, link count, inode number")                                      \
     X(TIMES, "times", "mtime")                                                                     \
     X(XATTRS, "xattrs", "extended attributes")                                                     \
+    X(OWNERS, "owners", "chown, ACLs, and what another user may do; needs root")                   \
     X(POSITION, "position", "where a descriptor stands after an append")                           \
     X(RESERVE, "reserve", "fallocate with FALLOC_FL_KEEP_SIZE alone")                              \
     X(GONE, "gone", "directories that are removed while they are open")                            \

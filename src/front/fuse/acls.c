@@ -94,17 +94,26 @@ static void watch_due(struct timer *timer)
         mem_free(watch);
 }
 
-void fuse_acl_watch(struct fuse_front *front, uint64_t ino)
+static struct watch *watch_of(struct fuse_front *front, uint64_t ino)
 {
-    struct client *client = front->client;
-    if (!has_row(front, ino) || !client_is_open(client, ino) || client_is_past(ino) ||
-        client_options_of(client)->believe_ns || htable_first(&front->acl_watches, hash_u64(ino)))
-        return;
+    struct htable_node *node = htable_first(&front->acl_watches, hash_u64(ino));
+    if (node)
+        return container_of(node, struct watch, node);
     struct watch *watch = mem_alloc(sizeof *watch);
     *watch = (struct watch){.front = front, .ino = ino};
     htable_insert(&front->acl_watches, &watch->node, hash_u64(ino));
     timer_init(&watch->timer, watch_due);
-    timer_arm(&watch->timer, env_now_ns() + client_keep_left_ns(client, ino));
+    return watch;
+}
+
+/* A watch that runs may go by a lease that was recalled since. */
+void fuse_acl_watch(struct fuse_front *front, uint64_t ino)
+{
+    struct client *client = front->client;
+    if (!has_row(front, ino) || !client_is_open(client, ino) || client_is_past(ino) ||
+        client_options_of(client)->believe_ns)
+        return;
+    timer_arm(&watch_of(front, ino)->timer, env_now_ns() + client_keep_left_ns(client, ino));
 }
 
 /* ---- questions and answers ------------------------------------------------------------------- */
