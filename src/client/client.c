@@ -341,7 +341,7 @@ void client_set_root(struct client *client, uint64_t dir)
     client_past_hold(client, dir); /* nobody walks to it again */
     client_past_forget(client, client->root_ino, 1);
     client->root_ino = dir;
-    client->root = (struct wire_attr){0};
+    kept_root_note(client, &(struct wire_attr){0});
     if (client->options.kept)
         client->options.kept->root = dir;
 }

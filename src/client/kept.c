@@ -238,8 +238,8 @@ static bool is_same(const struct kept_call *call, enum rpc_type type,
                call->req.obj.offset == obj->offset && call->req.obj.bytes == obj->bytes &&
                call->req.obj.change == obj->change;
     const struct wire_meta_req *then = &call->req.meta;
-    const uint32_t ignored =
-        META_RETRY | META_CRED_CHECKED | META_YIELDS; /* they say how, not what */
+    /* They say how, not what. */
+    const uint32_t ignored = META_RETRY | META_CRED_CHECKED | META_YIELDS | META_AS_OWNER;
     return then->ino == meta->ino && then->ino2 == meta->ino2 && then->offset == meta->offset &&
            then->size == meta->size && ((then->flags ^ meta->flags) & ~ignored) == 0;
 }
@@ -286,6 +286,11 @@ const struct wire_meta_req *kept_was(enum rpc_type type, uint64_t ino, uint32_t 
             return &call->req.meta;
     }
     return NULL;
+}
+
+bool client_work_has_sent(enum rpc_type type, uint64_t ino)
+{
+    return kept_was(type, ino, 0) != NULL;
 }
 
 void kept_ask(struct client *client, struct kept_call *call, uint64_t deadline_ns)
@@ -585,6 +590,7 @@ bool kept_has_unsent(const struct client_kept *kept)
 void kept_inherit(struct client_kept *kept)
 {
     kept->root = 0;
+    kept->df = (struct kept_df){0};
     for (uint32_t i = 0; kept->mtime_any && i < KEPT_MTIMES; i++)
         kept->mtimes[i].at_ns = 0;
 }
@@ -616,6 +622,34 @@ void client_kept_begin(struct client *client)
             client_dirty_note(client->before, &call, &row->end);
     }
     mtimes_restore(client);
+    if (kept->df.has_root)
+        client->root = kept->df.root;
+    client->statfs = kept->df.statfs;
+    client->statfs_valid = kept->df.has_statfs;
+}
+
+static void publish_bytes(uint32_t *has, void *to, struct slice from)
+{
+    publish(has, 0);
+    __atomic_thread_fence(__ATOMIC_RELEASE);
+    memcpy(to, from.data, from.bytes);
+    publish(has, 1);
+}
+
+void kept_root_note(struct client *client, const struct wire_attr *attr)
+{
+    struct client_kept *kept = client->options.kept;
+    client->root = *attr;
+    if (kept)
+        publish_bytes(&kept->df.has_root, &kept->df.root, slice_of(attr, sizeof *attr));
+}
+
+void kept_statfs_note(struct client *client)
+{
+    struct client_kept *kept = client->options.kept;
+    if (kept)
+        publish_bytes(&kept->df.has_statfs, &kept->df.statfs,
+                      slice_of(&client->statfs, sizeof client->statfs));
 }
 
 void kept_dirty_note(struct client *client, const struct client_dirty *dirty)

@@ -147,6 +147,14 @@ struct kept_loss {
 };
 enum { KEPT_LOSSES = 1024 };
 
+/* The last answers to what df asks for (op_lookup.c). */
+struct kept_df {
+    uint32_t has_root; /* each is 0 while its answer is written */
+    uint32_t has_statfs;
+    struct wire_attr root;
+    struct wire_statfs statfs;
+};
+
 /* All zero: a new session. */
 struct client_kept {
     uint64_t secret; /* of the session */
@@ -155,9 +163,10 @@ struct client_kept {
     uint64_t life;      /* how many processes have had it, this one included */
     uint32_t dirty_top; /* the greatest group that was ever dirty */
     uint32_t mtime_any;
-    uint32_t lockers_top;                        /* no row beyond was ever used */
-    uint32_t volume;                             /* that the key sees, */
-    uint64_t holder;                             /* and map_rights_holder of its rights */
+    uint32_t lockers_top; /* no row beyond was ever used */
+    uint32_t volume;      /* that the key sees, */
+    uint64_t holder;      /* and map_rights_holder of its rights */
+    struct kept_df df;
     struct kept_mtime mtimes[KEPT_MTIMES];       /* by hash of the inode */
     struct kept_dirty dirty[MAP_GROUPS_MAX + 1]; /* by group */
     struct kept_loss losses[KEPT_LOSSES];
@@ -191,6 +200,8 @@ struct client_work {
  * again. */
 void client_work_begin(struct client_work *work, struct client *client, struct kept_work *kept);
 void client_work_end(struct client_work *work);
+/* Has an earlier process sent such a call for the calling fiber's request? */
+bool client_work_has_sent(enum rpc_type type, uint64_t ino);
 /* Call it for all requests that an earlier process has left, before any is begun. */
 void client_work_reserve(struct client *client, struct kept_work *kept);
 /* The file that an earlier process wrote to for this request; NULL: none. Its write lease is not

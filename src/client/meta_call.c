@@ -407,8 +407,9 @@ static void keep_root(struct client *client, const struct wire_attr *attr)
 {
     if (attr->ino != client->root_ino || client->options.true_root)
         return;
-    client->root = *attr;
-    client->root.flags &= ATTR_LASTING; /* no lease; client_may needs ATTR_ACL */
+    struct wire_attr root = *attr;
+    root.flags &= ATTR_LASTING; /* no lease; client_may needs ATTR_ACL */
+    kept_root_note(client, &root);
 }
 
 int meta_call_attr(struct client *client, const struct client_cred *cred, struct meta_call *meta,

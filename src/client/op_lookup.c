@@ -97,6 +97,7 @@ int client_statfs(struct client *client, struct wire_statfs *ret_statfs)
     if (result == 0) {
         memcpy(&client->statfs, meta.tail.data, sizeof client->statfs);
         client->statfs_valid = true;
+        kept_statfs_note(client);
     }
     meta_call_fini(&meta);
     if (!client->statfs_valid)

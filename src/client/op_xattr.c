@@ -50,7 +50,7 @@ static may_yield int change(struct client *client, const struct client_cred *cre
     int result = meta_call_plain(client, cred, meta);
     known_change_ends(client, meta->req.ino);
     if (result == 0 && is_root && client_getattr(client, cred, client->root_ino, &attr) < 0)
-        client->root = (struct wire_attr){0};
+        kept_root_note(client, &(struct wire_attr){0});
     return result;
 }
 

@@ -4,6 +4,8 @@
 Each worker knows what every answer has to be: nothing may fail, get lost or happen twice. Then the
 daemon is replaced as for an upgrade, and the keeper is killed.
 """
+import contextlib
+import ctypes
 import errno
 import mmap
 import multiprocessing
@@ -12,6 +14,7 @@ import random
 import resource
 import shutil
 import signal
+import struct
 import subprocess
 import time
 
@@ -130,6 +133,25 @@ def places(path, me, over):
     return longest
 
 
+def entitled(place, _number, over):
+    """Each rename is refused once, and then made by a capability (N5 in front/fuse/owner.c)."""
+    libc, header = ctypes.CDLL(None), struct.pack("Ii", 0x20080522, 0)
+    keep_caps, chown_and_fowner = 8, 1 << 0 | 1 << 3
+    os.mkdir(place)
+    os.chmod(place, 0o1777)
+    os.chdir(place)
+    libc.prctl(keep_caps, 1, 0, 0, 0)
+    os.setuid(3)
+    check(libc.capset(header, struct.pack("6I", chown_and_fowner, chown_and_fowner, 0, 0, 0, 0)) == 0, "capset")
+    number = 0
+    while not over.is_set():
+        number += 1
+        os.mknod("new")
+        os.chown("new", 1 + number % 2, -1)
+        os.rename("new", "old")
+    return number
+
+
 def worker(results, name, function, arguments):
     try:
         results.put((name, function(*arguments), None))
@@ -178,17 +200,18 @@ def load(demo, top):
     note(f"{kills} daemons killed; rounds: " + ", ".join(f"{k} {v}" for k, v in done.items()))
 
 
-def kill_while(keepers, function, paths, pause):
+def kill_while(keepers, function, paths, pause, seconds=12):
     """Run function(path, number, over) for each path while daemons die, each `pause` seconds at most.
     Returns the results."""
     over, results = multiprocessing.Event(), multiprocessing.Queue()
     for number, path in enumerate(paths):
         arguments = (results, number, function, (path, number, over))
         multiprocessing.Process(target=worker, args=arguments, daemon=True).start()
-    end = time.monotonic() + 12
+    end = time.monotonic() + seconds
     while time.monotonic() < end and results.empty():
         time.sleep(random.uniform(pause / 2, pause))
-        os.kill(cluster.child(random.choice(keepers)), signal.SIGKILL)
+        with contextlib.suppress(cluster.Failure):  # the next one is yet to come
+            os.kill(cluster.child(random.choice(keepers)), signal.SIGKILL)
     over.set()
     done = [0] * len(paths)
     for _ in paths:
@@ -462,6 +485,9 @@ def test():
     with demo.second_mount() as other, meanwhile(hopeless, other, demo.keeper_pid("other")):
         load(demo, top)
     two_mounts(demo)
+    with demo.second_mount("nodelegate", name="plain") as plain:
+        counts = kill_while([demo.keeper_pid("plain")], entitled, [f"{plain}/sticky{i}" for i in range(8)], 1, seconds=4)
+        note(f"{sum(counts)} renames by a capability")
 
     before = replaced(keeper)
     begin = time.monotonic()

@@ -217,14 +217,14 @@ def all_die(programs, how):
     check(seconds < AT_ONCE, f"{how}: programs end only {seconds:.2f} s after a signal")
 
 
-def df(mnt, how):
+def df(mnt, how, limit=AT_ONCE):
     """df has the last known figures, and has them at once."""
     begin = time.monotonic()
     text = run("df", "--output=size,used,target", mnt)
     seconds = time.monotonic() - begin
     check(int(text.split("\n")[1].split()[0]) > 0, f"{how}: df says {text}")
     note(f"{how}: df answered after {seconds:.2f} s")
-    check(seconds < AT_ONCE, f"{how}: df takes {seconds:.2f} s")
+    check(seconds < limit, f"{how}: df takes {seconds:.2f} s")
 
 
 # ---- the mount -------------------------------------------------------------------------------
@@ -377,18 +377,22 @@ def test():
     network(True)
     demo = Cluster(mount=False, size="1G")
     demo.addresses = ",".join(node["addr"] for node in demo.status()["nodes"])
-    mounts = [Mount(demo, name) for name in ("used", "idle", "stopped", "open")]
+    mounts = [Mount(demo, name) for name in ("used", "idle", "stopped", "open", "replaced")]
     try:
         for how in ("stopped", "cut off", "killed"):
             outage(demo, mounts[0], how)
         file = open(os.path.join(mounts[3].path, "file"), "wb", buffering=0)
         file.write(os.urandom(MIB))
+        df(mounts[4].path, "before its daemon dies")
         away(demo, "stopped")
+        os.kill(cluster.child(mounts[4].pid), signal.SIGKILL)
+        df(mounts[4].path, "the next daemon", limit=2 * AT_ONCE)  # it has yet to learn that servers are silent
         with concurrent.futures.ThreadPoolExecutor(len(mounts)) as pool:
             ends = [pool.submit(mounts[0].end, "umount", ["umount"]),
                     pool.submit(mounts[1].end, "claudefs umount", [CLAUDEFS, "umount"]),
                     pool.submit(mounts[2].end, "SIGTERM"),
-                    pool.submit(mounts[3].end, "SIGTERM with an open file")]
+                    pool.submit(mounts[3].end, "SIGTERM with an open file"),
+                    pool.submit(mounts[4].end, "umount of the next daemon", ["umount"])]
         for end in ends:
             end.result()
     finally:

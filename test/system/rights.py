@@ -256,6 +256,21 @@ def open_lists(demo, other):
             os.close(held.popitem()[1])
 
 
+def recalled_list(a, b):
+    """The second question comes after a recall, and gets no lease."""
+    name = "system.posix_acl_access"
+    put(f"{b}/recalled", "")
+    fd = os.open(f"{a}/recalled", os.O_RDONLY)
+    for uid in range(100, 106):
+        new = acl((1, 7, 0), (2, 7, uid), (4, 0, 0), (16, 7, 0), (32, 0, 0))
+        os.setxattr(f"{b}/recalled", name, new)
+        if uid == 100:
+            time.sleep(LEASE_S)  # an inode that has just changed gets no lease
+            os.fstat(fd)
+        check(os.getxattr(fd, name)[12:20] == new[12:20], f"the list that names {uid} is missing")
+    os.close(fd)
+
+
 def owners(a, b):
     """Whom the other mount has made the owner may at once do what owners may, also by a name that
     this mount's kernel knows."""
@@ -433,7 +448,7 @@ def disarming(a, b):
     os.close(fd)
 
 
-def entitled(a, b):
+def entitled(a, b, names_callers=True):
     """Servers know neither capabilities nor further groups. Who has them gets his way."""
     def mode():
         return os.stat(path).st_mode & 0o7777
@@ -455,6 +470,13 @@ def entitled(a, b):
     os.stat(f"{b}/entitled/file")  # no delegation answers then
     check(outcome(lambda: become(STRANGER, [], CAP_CHOWN | CAP_FOWNER), lambda: os.chown(path, 8, 8)) == "ok" and mode() == 0o755,
           "CAP_CHOWN, for a set-id program")
+    os.chmod(path, 0o4755)
+    check(not names_callers or
+          (outcome(lambda: become(STRANGER, [], CAP_CHOWN), lambda: os.chown(path, -1, 9)) == "EPERM" and mode() == 0o4755),
+          "CAP_CHOWN alone changes no mode")
+    os.chmod(path, 0o2644)
+    check(outcome(lambda: become(STRANGER, [], CAP_CHOWN | CAP_FOWNER | CAP_FSETID), lambda: os.chown(path, 9, -1)) == "ok" and
+          mode() == 0o2644, f"chown with CAP_FSETID: {mode():o}")
 
 
 def overlaid(demo):
@@ -523,6 +545,35 @@ def replaced(a, b):
     writer.join()
     note(f"opened while it was replaced: {counts}")
     check(list(counts) == ["ok"], "a name that is always there can be opened")
+
+
+def replaced_slowly(demo, other):
+    """The same while servers stand still in turn. The kernel's second try then takes more than a second."""
+    def replace(path):
+        while not stop.is_set():
+            put(f"{path}.new", "1")
+            os.rename(f"{path}.new", path)
+
+    def use(path):
+        while not stop.is_set():
+            said.update(tries([lambda: read_text(path), lambda: os.truncate(path, 1)]))
+    stop, said, threads = threading.Event(), set(), []
+    for number in range(4):
+        os.mkdir(f"{other}/slow{number}")
+        put(f"{other}/slow{number}/config", "0")
+        threads += [threading.Thread(target=work, args=(f"{top}/slow{number}/config",))
+                    for work, top in ((replace, other), (use, demo.mnt), (use, demo.mnt))]
+    for thread in threads:
+        thread.start()
+    for pid in demo.pids(mount=False):
+        time.sleep(0.5)
+        os.kill(pid, signal.SIGSTOP)
+        time.sleep(1.2)
+        os.kill(pid, signal.SIGCONT)
+    stop.set()
+    for thread in threads:
+        thread.join()
+    check(said == {"ok"}, f"a name that is always there gave {said}")
 
 
 def without_kernel(demo, a):
@@ -600,6 +651,7 @@ def test():
         lists(demo.mnt, other)
         moved_lists(demo, other)
         open_lists(demo, other)
+        recalled_list(demo.mnt, other)
         owners(demo.mnt, other)
         former_owners(demo.mnt, other)
         sticky(demo.mnt, other)
@@ -611,12 +663,13 @@ def test():
                 os.mkdir(f"{unnamed}/idmap", 0o755)
                 former_owners(f"{unnamed}/idmap", f"{other}/idmap")
                 sticky(f"{unnamed}/idmap", f"{other}/idmap")
-                entitled(f"{unnamed}/idmap", f"{other}/idmap")
+                entitled(f"{unnamed}/idmap", f"{other}/idmap", names_callers=False)
         shared_writes(demo.mnt, other)
         replaced(demo.mnt, other)
         without_kernel(demo, demo.mnt)
         privilege(demo.mnt)
         times(demo.mnt, other)
+        replaced_slowly(demo, other)
     finally:
         run("umount", "-l", other)
         wait_for(lambda: not os.path.ismount(other), 5, "the second mount to end")

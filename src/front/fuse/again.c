@@ -8,8 +8,11 @@
  *
  * Names. A file that is replaced all the time may be replaced again between the second try's LOOKUP
  * and its OPEN. So this LOOKUP opens the file itself, and holds it until the thread's OPEN has
- * come, AGAIN_NS at most. There may be two LOOKUPs: one that finds the name changed, and a fresh
- * one. The LOOKUP of a symbolic link reads the target, which then stays (inodes.c).
+ * come, usually AGAIN_NS at most. There may be two LOOKUPs: one that finds the name changed, and a
+ * new one. The LOOKUP of a symbolic link reads the target, which then stays (inodes.c).
+ *
+ * Time. A slow server delays a second try: by the thread's own requests, or by those of a thread
+ * that has the inode's lock. So while any request is slow, it lasts longer, up to io_timeout.
  *
  * Rights. The server checks uid and gid. The kernel also knows the caller's other groups and its
  * capabilities. If uid and gid do not allow an open, the kernel's decision counts, provided that
@@ -32,6 +35,7 @@
 
 enum { HOLDS_MAX = 256, LOOK_TRIES = 16 };
 #define AGAIN_NS NS_PER_S /* a second try follows at once */
+#define SLOW_NS  (200 * NS_PER_MS)
 
 struct fuse_hold {
     struct list link; /* in front->holds */
@@ -49,12 +53,45 @@ static struct fuse_again *again_place(const struct fuse_request *request)
     return &request->front->threads->again[request->head.pid % FUSE_AGAIN_COUNT];
 }
 
+static bool is_slow(const struct fuse_request *request)
+{
+    const struct fuse_row *row = fuse_row(request->head.opcode);
+    return env_now_ns() >= request->begun_ns + SLOW_NS && row && row->kind != FUSE_WAITS;
+}
+
+void fuse_again_served(const struct fuse_request *request)
+{
+    if (is_slow(request))
+        request->front->slow_ns = env_now_ns();
+}
+
+static bool has_slow_request(struct fuse_front *front)
+{
+    const struct fuse_request *request;
+    for (uint32_t i = 0; i < FUSE_PLACES; i++) {
+        list_for_each (request, &front->places[i], link) {
+            if (is_slow(request))
+                return true;
+        }
+    }
+    return false;
+}
+
+/* May a second try go on that began then? */
+static bool lasts(struct fuse_front *front, uint64_t since_ns)
+{
+    const uint64_t now_ns = env_now_ns();
+    return now_ns < since_ns + AGAIN_NS ||
+           (now_ns < since_ns + client_options_of(front->client)->io_timeout_ns &&
+            (now_ns < front->slow_ns + AGAIN_NS || has_slow_request(front)));
+}
+
 /* NULL: its thread is in no second try, as far as is known. */
 static struct fuse_again *again_find(const struct fuse_request *request)
 {
     struct fuse_again *again = again_place(request);
     bool is_its = again->thread == request->head.pid + 1;
-    return is_its && env_now_ns() < again->since_ns + AGAIN_NS ? again : NULL;
+    return is_its && lasts(request->front, again->since_ns) ? again : NULL;
 }
 
 void fuse_expect_again(struct fuse_request *request)
@@ -147,9 +184,9 @@ static void held_end(struct fuse_front *front, struct fuse_held *held)
 static may_yield void hold_fiber(void *arg)
 {
     struct fuse_hold *hold = arg;
-    uint64_t deadline_ns = env_now_ns() + AGAIN_NS;
-    while (!hold->over && waitq_wait(&hold->wait, deadline_ns) == 0)
-        continue;
+    const uint64_t since_ns = env_now_ns();
+    while (!hold->over && lasts(hold->front, since_ns))
+        (void)waitq_wait(&hold->wait, env_now_ns() + AGAIN_NS);
     list_remove(&hold->link);
     hold->front->hold_count--;
     struct fuse_held *held = held_of(hold);

@@ -19,7 +19,7 @@
  * N3. An inode gets the set-group-id bit only from a member of the group that it has then.
  * N4. Who takes set-id bits away sets no other bit (META_DISARMS). He may not be the owner.
  * N5. The last daemon's second try may have happened. So the next one makes it, too, in the
- *     caller's own name: that finds the answer.
+ *     caller's own name: that finds the answer. And what it has sent is not judged here again.
  *
  * Limits. The kernel's word counts for root. If /proc does not show a caller, he has no
  * capabilities, and the kernel's word counts for his groups. The second try of a rename that takes
@@ -261,6 +261,12 @@ int fuse_owner_claim_set(struct fuse_request *request, const struct client_setat
         return 0;
     if ((set->valid & META_SET_MODE) && (set->mode & S_ISGID) && get_attr(request, &attr))
         claim_group(request, &attr);
+    if (client_work_has_sent(RPC_SETATTR, request->head.nodeid))
+        return 0; /* N5 */
+    if ((set->valid & (META_SET_UID | META_SET_GID)) && (set->valid & CLIENT_KILL_PRIV) &&
+        get_attr(request, &attr) && client_mode_disarmed(set, &attr) != attr.mode &&
+        is_stranger(request, &attr))
+        return -EPERM; /* it would change the mode, too */
     if (set->valid == (META_SET_ATIME_NOW | META_SET_MTIME_NOW) && get_attr(request, &attr) &&
         is_stranger(request, &attr) && is_denied(request, &attr, W_OK))
         return -EACCES;
@@ -282,6 +288,8 @@ int fuse_owner_claim_xattr(struct fuse_request *request, uint32_t flag, bool rem
         return 0;
     if (flag == ATTR_ACL && (attr.mode & S_ISGID))
         claim_group(request, &attr);
+    if (client_work_has_sent(RPC_SETXATTR, attr.ino))
+        return 0; /* N5 */
     return flag == ATTR_CAPABLE && !can(request, CAP_SETFCAP, &attr) ? -EPERM : 0;
 }
 
@@ -297,6 +305,7 @@ bool fuse_owner_may_link(struct fuse_request *request, uint64_t ino)
 {
     struct wire_attr attr;
     if (!claim_node(request, ino) ||
+        client_work_has_sent(RPC_LINK, request->head.nodeid) || /* N5 */
         client_getattr(request->front->client, &request->cred, ino, &attr) < 0 ||
         !is_stranger(request, &attr) || !are_links_protected())
         return true;
@@ -316,7 +325,13 @@ static may_yield bool withdraws(struct fuse_request *request)
     return !request->cred.as_owner;
 }
 
-bool fuse_owner_stands_in(struct fuse_request *request, int result, uint32_t capability)
+/* N5 */
+static bool may_have_tried_again(const struct fuse_request *request, int result)
+{
+    return result == -EPERM && request->again && !request->replied;
+}
+
+static may_yield bool stands_in(struct fuse_request *request, int result, uint32_t capability)
 {
     struct wire_attr attr;
     if (!is_refused(request, result) || !get_attr(request, &attr))
@@ -324,9 +339,14 @@ bool fuse_owner_stands_in(struct fuse_request *request, int result, uint32_t cap
     if (withdraws(request))
         return true;
     if (attr.uid == request->cred.uid || !(owns(request, &attr) || can(request, capability, &attr)))
-        return request->again;    /* N5 */
+        return false;
     request->cred.uid = attr.uid; /* N1 */
     return true;
+}
+
+bool fuse_owner_stands_in(struct fuse_request *request, int result, uint32_t capability)
+{
+    return stands_in(request, result, capability) || may_have_tried_again(request, result);
 }
 
 /* An overlay replaces it in the name of any user, with capabilities that /proc does not show. */
@@ -335,8 +355,8 @@ static bool is_whiteout(const struct wire_attr *attr)
     return S_ISCHR(attr->mode) && attr->rdev == 0;
 }
 
-bool fuse_owner_removes(struct fuse_request *request, int result, const struct client_place *place,
-                        const struct client_place *other)
+static may_yield bool removes(struct fuse_request *request, int result,
+                              const struct client_place *place, const struct client_place *other)
 {
     const struct client_place *places[] = {place, other};
     struct client *client = request->front->client;
@@ -356,13 +376,19 @@ bool fuse_owner_removes(struct fuse_request *request, int result, const struct c
         is_foreign |= attr.uid != request->cred.uid && dir.uid != request->cred.uid;
         owners[count++] = attr.uid;
     }
-    if (!is_foreign) /* N5; or the name has gone since a try in nobody's name */
-        return is_refused(request, result) && (request->again || request->idmap);
+    if (!is_foreign) /* the name may have gone since a try in nobody's name */
+        return is_refused(request, result) && request->idmap;
     if (owners[0] == owners[count - 1])
         request->cred.uid = owners[0]; /* N1 */
     else
         request->cred.as_owner = false;
     return true;
+}
+
+bool fuse_owner_removes(struct fuse_request *request, int result, const struct client_place *place,
+                        const struct client_place *other)
+{
+    return removes(request, result, place, other) || may_have_tried_again(request, result);
 }
 
 void fuse_owner_claim_names(struct fuse_request *request, const struct client_place *place,
@@ -372,7 +398,7 @@ void fuse_owner_claim_names(struct fuse_request *request, const struct client_pl
     claim(request);
     /* A try in nobody's name would end a delegation. */
     if (request->front->options.idmap && get_attr(request, &dir) && (dir.mode & S_ISVTX))
-        (void)fuse_owner_removes(request, -EPERM, place, other);
+        (void)removes(request, -EPERM, place, other);
 }
 
 void fuse_owner_makes(struct fuse_request *request, uint32_t mode)
@@ -389,10 +415,15 @@ void fuse_owner_makes(struct fuse_request *request, uint32_t mode)
 
 /* ---- what a change of bytes takes away ------------------------------------------------------- */
 
+static bool loses_group(const void *caller, uint32_t gid)
+{
+    return is_outsider(caller, gid) && !can(caller, CAP_FSETID, NULL);
+}
+
 void fuse_caller_disarms(const struct fuse_request *request, struct client_setattr *set)
 {
     set->valid |= CLIENT_KILL_PRIV;
-    set->is_outsider = is_outsider;
+    set->is_outsider = loses_group;
     set->caller = request;
 }
 

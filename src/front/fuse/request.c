@@ -194,6 +194,7 @@ void fuse_request_serve(struct fuse_request *request)
     mem_free(request->idmap);
     request->idmap = NULL;
     if (asks) {
+        fuse_again_served(request);
         share_end(request);
         fuse_patience_end(request);
         fuse_count_answer(request, request->replied ? 0 : MIN(result, 0));
