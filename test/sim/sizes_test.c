@@ -20,12 +20,12 @@
 
 enum { SEEDS = 4, NODES = 3, MOUNTS = 3, PROGRAMS = 3 * MOUNTS, FILES = 29, REOPEN_ONE_IN = 20 };
 enum { CELLS = KERNEL_PAGES * KERNEL_PAGE_BYTES / CELL_BYTES, NEAR = 4, CUTS = 8, NONE = CELLS };
-enum { NO_PROCESS = 1 << 30 };     /* numbers of threads: the daemon finds none of them in /proc */
-enum { ADDERS = 4 };               /* scenes: by either call, with the write lease and without */
-enum { PUNCHERS = ADDERS + 4 };    /* holes: by either open, in the inode and in an object */
-enum { SCENES = PUNCHERS + 1 };    /* a cut beside a write */
-#define STUCK_NS (4 * NS_PER_S)    /* below ENDED_NS of latch.c */
-#define SHORT_NS (250 * NS_PER_MS) /* short_read.c gives up then */
+enum { NO_PROCESS = 1 << 30 };    /* numbers of threads: the daemon finds none of them in /proc */
+enum { ADDERS = 4 };              /* scenes: by either call, with the write lease and without */
+enum { PUNCHERS = ADDERS + 4 };   /* holes: by either open, in the inode and in an object */
+enum { SCENES = PUNCHERS + 1 };   /* a cut beside a write */
+#define STUCK_NS (4 * NS_PER_S)   /* below ENDED_NS of latch.c */
+#define SHORT_NS (50 * NS_PER_MS) /* short_read.c may give up then */
 #define STEP_NS  (400 * NS_PER_MS)
 
 struct cell {

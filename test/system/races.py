@@ -19,6 +19,7 @@ import cluster
 from calls import AT_FDCWD, EXCHANGE, NOREPLACE, raw
 from cluster import Cluster, check, note, outcome
 
+FOLDERS, REMOVED = 60, 5
 NAMES = ["file", "file2", "link", "dir", "dir2", "new", "sub/file", "sub/dir", "sub/new"]
 APART_S = 0.002  # at most, between the two calls
 SLOW_S = 0.5
@@ -123,11 +124,38 @@ def at_once(pool, tops, calls):
     return list(pool.map(run, tops, calls, pauses)), time.monotonic() - begin
 
 
+def both_remove(pool, tops):
+    """Both mounts remove the same files in the same order. Second tries must not meet (front/fuse/moved.c)."""
+    def remove(top):
+        done = []
+        for folder in range(FOLDERS):
+            fd = os.open(f"{top}/{folder}", os.O_RDONLY)
+            os.listdir(fd)  # as rm -r does: the names are leased then
+            start.wait()
+            for name in map(str, range(REMOVED)):
+                begin = time.monotonic()
+                done.append((outcome(lambda: os.unlink(name, dir_fd=fd)), time.monotonic() - begin))
+            os.close(fd)
+        return done
+    for folder in range(FOLDERS):
+        os.makedirs(f"{tops[0]}/{folder}")
+        for name in range(REMOVED):
+            os.mknod(f"{tops[0]}/{folder}/{name}")
+    time.sleep(2.5)  # directories that have just changed get no leases
+    start = threading.Barrier(2)
+    pairs = list(zip(*pool.map(remove, tops)))
+    check(all({one[0], other[0]} == {"ok", "ENOENT"} for one, other in pairs), "each file is removed once")
+    slow = sum(max(one[1], other[1]) > SLOW_S for one, other in pairs)
+    note(f"{len(pairs)} files were removed by both, {slow} of them took more than {SLOW_S} s")
+    check(slow <= 3, "removals wait for each other")  # a busy machine may cause a few
+
+
 def test():
     seed = int(sys.argv[2]) if sys.argv[2:] else random.getrandbits(32)
     random.seed(seed)
     demo, counts, wrong = Cluster(), collections.Counter(), []
     with demo.second_mount() as other, concurrent.futures.ThreadPoolExecutor(2) as pool:
+        both_remove(pool, [f"{mnt}/removed" for mnt in (demo.mnt, other)])
         end = time.monotonic() + (float(sys.argv[1]) if sys.argv[1:] else 10)
         while time.monotonic() < end:
             names = random.sample(NAMES, random.choice([2, 3]))

@@ -107,6 +107,8 @@ int mount_ids_read(uint32_t thread, uint32_t device, struct mount_ranges *users,
     int result = space_of(thread, &question.space);
     for (long count = LIST_COUNT; result == 0 && count == LIST_COUNT;) {
         count = syscall(CALL_LISTMOUNT, &question, mounts, LIST_COUNT, 0);
+        if (count < 0 && errno == ENOENT && geteuid() == 0)
+            return 0;  /* it may have no root, and must not make the caller believed */
         if (count < 0) /* Linux hides a namespace that this process may not see */
             return errno == ENOSYS || errno == EPERM || errno == ENOENT ? -EOPNOTSUPP : -errno;
         for (long i = 0; i < count && result == 0; i++) {

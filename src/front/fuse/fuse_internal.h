@@ -70,6 +70,12 @@ struct fuse_waited {
     uint64_t until_ns; /* and ended */
 };
 
+/* The kernel may still have old pages of the inode (reopen.c). */
+struct fuse_reopened {
+    uint64_t ino;
+    uint64_t until_ns;
+};
+
 /* The size of a file that the kernel was told last. */
 struct fuse_size {
     uint64_t ino;
@@ -77,8 +83,10 @@ struct fuse_size {
     uint64_t grown_ns; /* when an answer that it may drop made the file longer; 0: none did */
     uint64_t rights;   /* a hash of the mode and the owners that it surely has; 0: not known */
     uint64_t zeroed;   /* a writeback has zeroed the rest of its page from here on; 0: none has */
+    uint32_t lowered;  /* so often has the size become smaller */
     bool cut;          /* the kernel may still take the file for longer */
     bool unseen;       /* the same; but only a visit or a write ends this (short_read.c) */
+    bool missed;       /* it may have dropped the answer that made the file longer */
     bool undone;       /* a late store may have made it longer, since visits began to bring a cut */
     bool set;          /* by an answer that the kernel takes in any case, and at any later time */
 };
@@ -111,7 +119,8 @@ struct fuse_front {
     struct fuse_changed changed[FUSE_NAMED]; /* by inode */
     struct fuse_given given[FUSE_NAMED];
     struct fuse_losing losing[FUSE_WAITED];
-    struct fuse_latch latches[FUSE_WAITED]; /* by inode */
+    struct fuse_latch latches[FUSE_WAITED];     /* by inode */
+    struct fuse_reopened reopened[FUSE_WAITED]; /* by inode */
     struct list latch_waiters;
     struct fiber_mutex append_turns[FUSE_WAITED]; /* by inode */
     struct fuse_waited waited_threads[FUSE_WAITED];
@@ -124,11 +133,13 @@ struct fuse_front {
     struct fuse_names files;              /* and all else */
     struct list holds;                    /* files that LOOKUP holds open for an OPEN (again.c) */
     uint32_t hold_count;
-    uint64_t slow_ns;     /* when the last slow request ended (again.c) */
-    struct list drops;    /* of pages (notify.c), */
-    struct waitq dropped; /* and one has ended */
-    struct list stores;   /* of sizes, on their way to the kernel (notify.c) */
-    struct list probes;   /* questions for a page (notify.c) */
+    uint64_t slow_ns;              /* when the last slow request ended (again.c) */
+    struct list drops;             /* of pages (notify.c), */
+    struct waitq dropped;          /* and one has ended */
+    uint32_t forgettings;          /* of names, for recalls; their ends wake the same */
+    uint32_t crossed[FUSE_WAITED]; /* threads + 1 whose change was just refused (moved.c) */
+    struct list stores;            /* of sizes, on their way to the kernel (notify.c) */
+    struct list probes;            /* questions for a page (notify.c) */
     uint64_t last_probe;
     struct fuse_through through;
     struct htable acl_watches; /* acls.c */

@@ -165,6 +165,13 @@ void fuse_idmap_told(const struct fuse_request *request, uint64_t node,
     sure->mode = attr->mode;
 }
 
+bool fuse_idmap_has_mode(const struct fuse_front *front, uint64_t node,
+                         const struct wire_attr *attr)
+{
+    const struct sure *sure = sure_find(front, node);
+    return sure && sure->mode == attr->mode;
+}
+
 void fuse_idmap_opens(struct fuse_request *request)
 {
     struct fuse_front *front = request->front;
@@ -174,6 +181,6 @@ void fuse_idmap_opens(struct fuse_request *request)
         !fuse_idmap_is_sure(front, request->node, &attr))
         return;
     if (attr.nlink == 0 ||
-        (sure_find(front, request->node)->mode == attr.mode && !(attr.flags & ATTR_ACL)))
+        (fuse_idmap_has_mode(front, request->node, &attr) && !(attr.flags & ATTR_ACL)))
         request->cred.uid = 0;
 }

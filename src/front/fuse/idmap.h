@@ -30,5 +30,8 @@ bool fuse_idmap_is_sure(const struct fuse_front *front, uint64_t node,
 /* The request opens or truncates a file. It is made in root's name if the kernel has surely judged
  * by the true rights, or if the node is sure and has no name. */
 may_yield void fuse_idmap_opens(struct fuse_request *request);
+/* Is the node sure, and can the kernel have no other mode of it? */
+bool fuse_idmap_has_mode(const struct fuse_front *front, uint64_t node,
+                         const struct wire_attr *attr);
 
 #endif

@@ -15,6 +15,10 @@
  * second (recall_crosses in meta/recall.c). For the second, we remember what each thread has looked
  * up last. If it gets the same inode by another name, we look the first name up once more.
  *
+ * The refused thread would lock the directory again before the kernel has forgotten the name. Then
+ * two second tries may meet, and neither can give way. So the kernel is made to ask for the
+ * directory's attributes first, without the lock. That answer waits until the name is forgotten.
+ *
  * A LOOKUP does not say what it is for. Programs also look at a file by its old name, and then by
  * its new one. /proc/PID/syscall tells. Where it cannot be read, we have the kernel forget the old
  * name. If it does at once, it was no rename. If it does not, ESTALE does no harm, once. But the
@@ -173,12 +177,38 @@ void fuse_note_absent(struct fuse_request *request, const struct client_place *p
     fuse_note_gone(request->front, &(struct client_place){request->node, place->name});
 }
 
+static uint32_t *crossed_place(const struct fuse_request *request)
+{
+    return &request->front->crossed[request->head.pid % FUSE_WAITED];
+}
+
+/* The second try is to ask for the directory's attributes before it takes the lock. */
+static may_yield void note_crossed(struct fuse_request *request, const struct client_place *from,
+                                   const struct client_place *to)
+{
+    note_try(request, from, to);
+    *crossed_place(request) = request->head.pid + 1;
+    fuse_forget_attr(request, request->head.nodeid);
+}
+
+static may_yield void give_way(const struct fuse_request *request)
+{
+    struct fuse_front *front = request->front;
+    if (*crossed_place(request) != request->head.pid + 1)
+        return;
+    const uint64_t end_ns = env_now_ns() + NAMED_NS;
+    *crossed_place(request) = 0;
+    while (request->head.opcode == FUSE_GETATTR && front->forgettings > 0 &&
+           waitq_wait(&front->dropped, end_ns) == 0)
+        continue;
+}
+
 int fuse_change_ends(struct fuse_request *request, const struct client_place *from,
                      const struct client_place *to, int result)
 {
     struct fuse_try *try = try_place(request);
     if (result == -ERR_CROSSED)
-        note_try(request, from, to);
+        note_crossed(request, from, to);
     else if (try->thread == request->head.pid + 1)
         end_try(try);
     forget_own_looked(request);
@@ -400,6 +430,7 @@ void fuse_moved_sees(const struct fuse_request *request)
 {
     const uint32_t opcode = request->head.opcode;
     struct fuse_try *try = try_place(request);
+    give_way(request);
     note_changer(request);
     if (opcode == FUSE_LOOKUP && own_found(request)->thread == request->head.pid)
         own_found(request)->node = 0;

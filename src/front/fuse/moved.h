@@ -50,8 +50,8 @@ void fuse_tries_resume(struct fuse_front *front);
 /* Around a change of names that were there. to: NULL if there is only one. Returns result. */
 void fuse_change_begins(struct fuse_request *request, const struct client_place *from,
                         const struct client_place *to);
-int fuse_change_ends(struct fuse_request *request, const struct client_place *from,
-                     const struct client_place *to, int result);
+may_yield int fuse_change_ends(struct fuse_request *request, const struct client_place *from,
+                               const struct client_place *to, int result);
 /* The change has just ended with -ERR_CROSSED, and is a rename with RENAME_NOREPLACE. */
 void fuse_expect_no_replace(const struct fuse_request *request, const struct client_place *from);
 /* Before a request that removes or replaces what is at the place. */

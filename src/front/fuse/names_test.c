@@ -347,7 +347,8 @@ static void replaced_body(void)
 static void second_try_body(void)
 {
     start();
-    struct fuse_request request = {.front = &test.front, .head.pid = THREAD};
+    struct fuse_request request = {
+        .front = &test.front, .device = &test.device, .head.pid = THREAD};
     const struct client_place from = place_of(10, "x"), to = place_of(11, "y");
     const struct client_place from_now = place_of(12, "x"), to_now = place_of(13, "y");
     fuse_change_begins(&request, &from, &to);
@@ -434,7 +435,8 @@ static void next_daemon(void)
 static void kept_tries_body(void)
 {
     start();
-    struct fuse_request request = {.front = &test.front, .head.pid = THREAD};
+    struct fuse_request request = {
+        .front = &test.front, .device = &test.device, .head.pid = THREAD};
     const struct client_place place = place_of(10, "x");
     (void)fuse_change_ends(&request, &place, NULL, -ERR_CROSSED);
     next_daemon();

@@ -27,7 +27,8 @@
  * mount has written. We cannot see that coming: the write may begin after our answer. So if others
  * have made an open file longer, the store comes before the answer. What this mount writes, the
  * kernel counts itself, so a mount that is alone sends none. A store costs the kernel the rest of
- * the answer. So if the mode or an owner is new, a visit brings that.
+ * the answer. So if the mode or an owner is new, a visit brings that. If the file was not open when
+ * it grew, the store comes before the answer to its first open.
  *
  * A kernel that drops an answer checks rights by what it had before, however old that is. So a
  * visit brings new rights whenever the answer may be dropped. If programs write the file, another
@@ -196,6 +197,7 @@ static void size_set(struct fuse_front *front, struct fuse_size size)
     }
     size.set |= row->set && row->ino == size.ino && row->size == size.size;
     size.unseen = row->ino == size.ino ? row->unseen || size.size < row->size : size.cut;
+    size.lowered = row->lowered + (row->ino == size.ino && size.size < row->size);
     size.undone = row->undone && row->ino == size.ino;
     size.zeroed = row->ino == size.ino ? row->zeroed : 0;
     *row = size;
@@ -321,9 +323,15 @@ void fuse_note_open(struct fuse_front *front, const struct client_file *file, bo
 {
     struct wire_attr attr;
     client_file_attr(file, &attr);
-    const struct fuse_size *size = size_row(front, attr.ino);
-    if (client_file_only(file) && (size->ino == attr.ino || told)) /* no write is under way */
+    struct fuse_size *size = size_row(front, attr.ino);
+    if (!client_file_only(file)) /* a write may be under way */
+        return;
+    if (size->ino == attr.ino || told)
         client_growth_told(front->client, attr.ino, size->ino == attr.ino ? size->size : attr.size);
+    if (size->ino == attr.ino && size->missed && size->size > 0) {
+        size->missed = false;
+        store_size(front, front->devices[0], attr.ino, size->size, env_now_ns() + GROWTH_NS);
+    }
 }
 
 /* The kernel drops an answer that was under way when it is told to forget. So it is told the size
@@ -396,6 +404,8 @@ void fuse_forget_pages(struct fuse_request *request, uint64_t ino, uint64_t from
 void fuse_store_size(struct fuse_request *request, const struct wire_attr *attr, uint32_t flags)
 {
     struct fuse_front *front = request->front;
+    struct fuse_size *size = size_row(front, attr->ino);
+    const uint32_t lowered = size->lowered;
     struct fuse_drop drop;
     if (flags & FUSE_STORE_DROPS) {
         fuse_drop_begins(front, &drop, attr->ino);
@@ -407,6 +417,9 @@ void fuse_store_size(struct fuse_request *request, const struct wire_attr *attr,
     else
         store_size(request->front, request->device, attr->ino, attr->size,
                    flags & FUSE_STORE_BRIEFLY ? env_now_ns() + GROWTH_NS : 0);
+    if (size->lowered != lowered) /* the store has waited for its page, and a cut has come */
+        return;
+    size->missed = size->missed && (size->ino != attr->ino || size->size > attr->size);
     client_growth_told(front->client, attr->ino, attr->size);
     fuse_note_end(front, attr->ino, attr->size);
 }
@@ -468,6 +481,7 @@ bool fuse_tell_size(struct fuse_request *request, const struct wire_attr *attr)
                                                 .size = attr->size,
                                                 .grown_ns = news ? env_now_ns() : 0,
                                                 .rights = has_rights ? rights_of(attr) : 0,
+                                                .missed = grown || (known && size->missed),
                                                 .cut = cut});
     const bool stored = tell_growth(request, attr, grown, known);
     if (stored && known)
@@ -765,7 +779,10 @@ void fuse_serve_forget(void *context, uint64_t ino, struct slice name, bool page
         return;
     uint64_t deadline_ns = env_now_ns() + client_keep_max_ns(front->client);
     struct fuse_notice *notice = fuse_forget_name(front, ino, name, 0);
+    front->forgettings++;
     if (!PLANT(FUSE_FORGETS_LATER))
         await_name(front, notice, deadline_ns);
+    front->forgettings--;
+    waitq_wake_all(&front->dropped);
     fuse_notice_put(notice);
 }

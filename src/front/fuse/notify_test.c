@@ -33,6 +33,7 @@ static struct {
     bool page_valid;  /* the one that a write goes to; else that write has it locked */
     int others_error; /* in the last answer to such a request */
     bool unknown;     /* the kernel does not know the inode, and learns of one with its place */
+    bool keeps;       /* its pages, by the last answer to an OPEN */
     uint32_t visits;
     uint32_t loose_stores; /* that made the file longer while nobody had the lock */
     struct waitq unlocked;
@@ -76,6 +77,8 @@ static int64_t kernel_writev(struct fuse_device *self, const struct iovec *parts
         test.fh = ((const struct fuse_open_out *)(entry + 1))->fh;
     } else if (head->unique != 0 && test.opcode == FUSE_OPEN) {
         test.fh = ((const struct fuse_open_out *)parts[1].iov_base)->fh;
+        test.keeps =
+            ((const struct fuse_open_out *)parts[1].iov_base)->open_flags & FOPEN_KEEP_CACHE;
     } else if (head->unique != 0 && test.opcode == FUSE_GETATTR) {
         test.answer = ((const struct fuse_attr_out *)parts[1].iov_base)->attr.size;
     }
@@ -579,6 +582,31 @@ static void late_writeback_body(void)
     CHECK(client_getattr(test.front.client, &fake_cred, test.ino, &attr) == 0 && attr.size == 8000);
 }
 
+/* reopen.c, and the size of an answer that the kernel has dropped before the first open. */
+static void reopen_body(void)
+{
+    const struct fuse_open_in open = {.flags = O_RDONLY | O_NOATIME};
+    begin();
+    kernel_create(0);
+    const struct fuse_release_in release = {.fh = test.fh};
+    kernel_send(FUSE_RELEASE, test.ino, &release, sizeof release);
+    other_mount_resizes(9000);
+    CHECK(kernel_ask_in_vain(0) == 0);
+    for (uint32_t opens = 0; opens < 2; opens++) {
+        kernel_send(FUSE_OPEN, test.ino, &open, sizeof open);
+        CHECK(!test.keeps && test.size == 9000);
+    }
+    const struct fuse_read_in read = {.fh = test.fh, .size = 4096};
+    kernel_send(FUSE_READ, test.ino, &read, sizeof read);
+    kernel_send(FUSE_OPEN, test.ino, &open, sizeof open);
+    CHECK(test.keeps);
+}
+
+static void reopens(void **state)
+{
+    fake_play(23, reopen_body);
+}
+
 static void seeks(void **state)
 {
     void (*const bodies[])(void) = {no_row_body, old_answer_body, growth_body, late_store_body,
@@ -590,6 +618,7 @@ static void seeks(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(sizes), cmocka_unit_test(writes),
-                                       cmocka_unit_test(tails), cmocka_unit_test(seeks)};
+                                       cmocka_unit_test(tails), cmocka_unit_test(seeks),
+                                       cmocka_unit_test(reopens)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

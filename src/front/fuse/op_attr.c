@@ -118,6 +118,7 @@ static may_yield int get_attr(struct fuse_request *request, bool by_file,
     if (result < 0)
         return result;
     struct fuse_front *front = request->front;
+    fuse_await_drops(front, ret_attr->ino); /* a writer may come meanwhile, and need the guard */
     const bool new_rights = !by_file && fuse_rights_at_risk(front, ret_attr);
     if (new_rights || fuse_tail_shrinks(front, ret_attr) ||
         (fuse_tail_at_risk(front, ret_attr->ino) && fuse_tail_grows(front, ret_attr)))

@@ -12,6 +12,7 @@
 #include "base/plant.h"
 #include "front/fuse/idmap.h"
 #include "front/fuse/owner.h"
+#include "front/fuse/reopen.h"
 #include "front/fuse/share.h"
 #include "front/fuse/short_read.h"
 #include "front/fuse/tail.h"
@@ -116,7 +117,7 @@ static void open_encode(const struct fuse_request *request, struct client_file *
     share_opened(front->share, file);
     fuse_acl_watch(front, client_file_ino(file));
     client_file_quiet(file, flags & O_NOATIME);
-    if (client_pages_same(file) && (mode != O_RDONLY || !reads_again(request, file)))
+    if (fuse_reopen_keeps(front, file) && (mode != O_RDONLY || !reads_again(request, file)))
         ret_open->open_flags |= FOPEN_KEEP_CACHE;
     struct fuse_handle *row = fuse_handle_row(&front->handles, ret_open->fh);
     row->direct = ret_open->open_flags & FOPEN_DIRECT_IO;
@@ -389,6 +390,7 @@ int fuse_op_read(struct fuse_request *request)
         return result;
     if (in.size > FUSE_IO_MAX)
         return -EINVAL;
+    fuse_reopen_read(request->front, request->head.nodeid);
     client_file_quiet(file, in.flags & O_NOATIME); /* F_SETFL may have changed it */
     if (!(in.read_flags & FUSE_READ_LOCKOWNER))    /* only a direct read names one */
         client_pages_read(file);
@@ -552,6 +554,18 @@ static may_yield int follow_write(struct fuse_request *request, struct client_fi
     return result;
 }
 
+/* A writeback may end at a size from before a cut, and the kernel may have the new one by now. */
+static void note_written(struct fuse_request *request, const struct client_file *file,
+                         const struct fuse_write_in *in)
+{
+    struct wire_attr attr;
+    client_file_attr(file, &attr);
+    if (in->write_flags & FUSE_WRITE_CACHE)
+        fuse_note_end(request->front, request->head.nodeid, MIN(in->offset + in->size, attr.size));
+    else
+        fuse_note_written(request->front, request->head.nodeid, in->offset + in->size);
+}
+
 static may_yield int serve_write(struct fuse_request *request, struct client_file *file,
                                  struct fuse_write_in in, const uint8_t *bytes,
                                  struct fuse_passage *passage)
@@ -581,8 +595,7 @@ static may_yield int serve_write(struct fuse_request *request, struct client_fil
     const bool doubts = by_pages && written && !misplaced && fuse_passage_mend(request, passage);
     fuse_passage_end(request->front, passage);
     if (result >= 0 && !request->replied) {
-        (in.write_flags & FUSE_WRITE_CACHE ? fuse_note_end : fuse_note_written)(
-            request->front, request->head.nodeid, in.offset + in.size);
+        note_written(request, file, &in);
         result = fuse_reply_written(request, in.size);
     } else if (result == -EPERM && (in.write_flags & FUSE_WRITE_CACHE)) {
         result = refuse_page(request, &in);

@@ -304,10 +304,14 @@ static bool are_links_protected(void)
 bool fuse_owner_may_link(struct fuse_request *request, uint64_t ino)
 {
     struct wire_attr attr;
-    if (!claim_node(request, ino) ||
-        client_work_has_sent(RPC_LINK, request->head.nodeid) || /* N5 */
-        client_getattr(request->front->client, &request->cred, ino, &attr) < 0 ||
-        !is_stranger(request, &attr) || !are_links_protected())
+    struct fuse_front *front = request->front;
+    const bool is_unsure = claim_node(request, ino);
+    if (!request->cred.as_owner || client_work_has_sent(RPC_LINK, request->head.nodeid) || /* N5 */
+        client_getattr(front->client, &request->cred, ino, &attr) < 0)
+        return true;
+    if (!is_unsure && (fuse_idmap_has_mode(front, ino, &attr) || !fuse_idmap_learn(request)))
+        return true;
+    if (!is_stranger(request, &attr) || !are_links_protected())
         return true;
     return S_ISREG(attr.mode) && wire_mode_unprivileged(attr.mode) == attr.mode &&
            !is_denied(request, &attr, R_OK | W_OK);

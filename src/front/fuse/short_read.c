@@ -22,9 +22,9 @@
  * E3. Who brings the size zeroes the rest of the last page afterwards. So no other answer about the
  *     inode leaves until he has ended, and writers are kept out (T6 in tail.c).
  *
- * Limits. The answer leaves after WAIT_NS in any case: a writer here may have the lock, and wait
- * for the READ's page. It leaves at once if no visit is possible. A reader who stands still between
- * his page and the size gets zeroes if the file grows meanwhile. */
+ * Limits. The answer leaves after WAIT_NS in any case, and at once if no visit is possible. It
+ * leaves after LOCK_NS if a writer here has the lock: he may wait for the READ's page. A reader who
+ * stands still between his page and the size gets zeroes if the file grows meanwhile. */
 #include "front/fuse/short_read.h"
 
 #include "base/plant.h"
@@ -32,6 +32,7 @@
 #include "front/fuse/visit.h"
 
 #define WAIT_NS      (250 * NS_PER_MS) /* a recall may wait for it, and then for a writeback */
+#define LOCK_NS      (50 * NS_PER_MS)  /* a writer who has the lock for longer waits for our page */
 #define PAUSE_MIN_NS (50 * NS_PER_US)
 #define PAUSE_MAX_NS (10 * NS_PER_MS)
 
@@ -71,8 +72,10 @@ bool fuse_short_is_early(struct fuse_request *request, struct fuse_short *state,
         fuse_visit_size(front, file, state->deadline_ns, &size) < 0 || size <= end)
         return false;
     state->pause_ns = MIN(MAX(2 * state->pause_ns, PAUSE_MIN_NS), PAUSE_MAX_NS);
-    if (keeps_writers_out(front, ino, state))
-        bring_size(front, state, file, end);
+    if (!keeps_writers_out(front, ino, state))
+        return !client_is_mixed(front->client, ino) ||
+               env_now_ns() + WAIT_NS < state->deadline_ns + LOCK_NS;
+    bring_size(front, state, file, end);
     return true;
 }
 

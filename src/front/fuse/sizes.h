@@ -55,6 +55,6 @@ may_yield int fuse_bring_cut(struct fuse_front *front, uint64_t ino);
 /* A visit is answered with these. */
 void fuse_note_visit(struct fuse_front *front, const struct wire_attr *attr);
 /* The file was opened. told: the kernel was given its present attributes. */
-void fuse_note_open(struct fuse_front *front, const struct client_file *file, bool told);
+may_yield void fuse_note_open(struct fuse_front *front, const struct client_file *file, bool told);
 
 #endif

@@ -201,7 +201,6 @@ static may_yield int write_around(struct client_file *file, uint64_t offset, str
     return result;
 }
 
-/* A writeback ends within a page only at the kernel's size. */
 /* T11 */
 static uint32_t bytes_in_file(struct fuse_front *front, const struct client_file *file,
                               uint64_t offset, uint32_t bytes)
@@ -214,6 +213,7 @@ static uint32_t bytes_in_file(struct fuse_front *front, const struct client_file
     return (uint32_t)(MAX(attr.size, offset) - offset);
 }
 
+/* A writeback ends within a page only at the kernel's size. */
 int fuse_tail_write_back(struct fuse_request *request, struct client_file *file, uint64_t offset,
                          struct buf_slice data)
 {
