@@ -32,6 +32,7 @@
 
 #include "base/mem.h"
 #include "front/fuse/keep.h"
+#include "front/fuse/metrics.h"
 
 enum { HOLDS_MAX = 256, LOOK_TRIES = 16 };
 #define AGAIN_NS NS_PER_S /* a second try follows at once */
@@ -53,28 +54,18 @@ static struct fuse_again *again_place(const struct fuse_request *request)
     return &request->front->threads->again[request->head.pid % FUSE_AGAIN_COUNT];
 }
 
-static bool is_slow(const struct fuse_request *request)
+void fuse_again_answered(const struct fuse_request *request)
 {
     const struct fuse_row *row = fuse_row(request->head.opcode);
-    return env_now_ns() >= request->begun_ns + SLOW_NS && row && row->kind != FUSE_WAITS;
-}
-
-void fuse_again_served(const struct fuse_request *request)
-{
-    if (is_slow(request))
+    if (env_now_ns() >= request->begun_ns + SLOW_NS && row && row->kind != FUSE_WAITS)
         request->front->slow_ns = env_now_ns();
 }
 
-static bool has_slow_request(struct fuse_front *front)
+static bool has_slow_request(const struct fuse_front *front)
 {
-    const struct fuse_request *request;
-    for (uint32_t i = 0; i < FUSE_PLACES; i++) {
-        list_for_each (request, &front->places[i], link) {
-            if (is_slow(request))
-                return true;
-        }
-    }
-    return false;
+    struct fuse_load load;
+    fuse_load_of(front, NULL, &load);
+    return load.oldest_ns >= SLOW_NS;
 }
 
 /* May a second try go on that began then? */

@@ -29,8 +29,8 @@ struct fuse_held {
 
 /* The request is answered with ESTALE: its thread will walk the path again. */
 void fuse_expect_again(struct fuse_request *request);
-/* After each request that may wait for servers. */
-void fuse_again_served(const struct fuse_request *request);
+/* With each answer. */
+void fuse_again_answered(const struct fuse_request *request);
 /* The request is answered with attributes of ino. */
 void fuse_told(struct fuse_request *request, uint64_t ino);
 /* How old are the attributes, at most, by which the kernel has judged the request's inode? */

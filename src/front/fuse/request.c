@@ -194,7 +194,6 @@ void fuse_request_serve(struct fuse_request *request)
     mem_free(request->idmap);
     request->idmap = NULL;
     if (asks) {
-        fuse_again_served(request);
         share_end(request);
         fuse_patience_end(request);
         fuse_count_answer(request, request->replied ? 0 : MIN(result, 0));
@@ -216,6 +215,7 @@ void fuse_request_serve(struct fuse_request *request)
 static may_yield int send_reply(struct fuse_request *request, struct iovec *parts, int count,
                                 int error)
 {
+    fuse_again_answered(request);
     assert(count >= 1);
     if (request->replied)
         return -ERR_CANCELED;
