@@ -644,9 +644,11 @@ void kept_root_note(struct client *client, const struct wire_attr *attr)
         publish_bytes(&kept->df.has_root, &kept->df.root, slice_of(attr, sizeof *attr));
 }
 
-void kept_statfs_note(struct client *client)
+void kept_statfs_note(struct client *client, const void *statfs)
 {
     struct client_kept *kept = client->options.kept;
+    memcpy(&client->statfs, statfs, sizeof client->statfs);
+    client->statfs_valid = true;
     if (kept)
         publish_bytes(&kept->df.has_statfs, &kept->df.statfs,
                       slice_of(&client->statfs, sizeof client->statfs));

@@ -67,9 +67,9 @@ void kept_dirty_note(struct client *client, const struct client_dirty *dirty);
 /* Changes up to covers are durable, if they were made in this life of the group's memory. */
 void kept_dirty_flushed(struct client *client, uint32_t group, uint64_t covers,
                         uint32_t cold_starts);
-/* The root's last attributes, for an outage. All zeroes: there are none. */
+/* Set client->root, also for the next process. All zeroes: there are no attributes. */
 void kept_root_note(struct client *client, const struct wire_attr *attr);
-/* client->statfs is new. */
-void kept_statfs_note(struct client *client);
+/* Set client->statfs, also for the next process. statfs: a struct wire_statfs, at any alignment. */
+void kept_statfs_note(struct client *client, const void *statfs);
 
 #endif

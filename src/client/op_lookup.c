@@ -94,11 +94,8 @@ int client_statfs(struct client *client, struct wire_statfs *ret_statfs)
     int result = meta_call(client, NULL, &meta);
     if (result == 0 && meta.tail.bytes < sizeof client->statfs)
         result = -ERR_CORRUPT_WIRE;
-    if (result == 0) {
-        memcpy(&client->statfs, meta.tail.data, sizeof client->statfs);
-        client->statfs_valid = true;
-        kept_statfs_note(client);
-    }
+    if (result == 0)
+        kept_statfs_note(client, meta.tail.data);
     meta_call_fini(&meta);
     if (!client->statfs_valid)
         return result;

@@ -83,9 +83,9 @@ struct fuse_size {
     uint64_t grown_ns; /* when an answer that it may drop made the file longer; 0: none did */
     uint64_t rights;   /* a hash of the mode and the owners that it surely has; 0: not known */
     uint64_t zeroed;   /* a writeback has zeroed the rest of its page from here on; 0: none has */
-    uint32_t lowered;  /* so often has the size become smaller */
+    uint32_t lowered;  /* how often the size has become smaller */
     bool cut;          /* the kernel may still take the file for longer */
-    bool unseen;       /* the same; but only a visit or a write ends this (short_read.c) */
+    bool unseen;       /* no visit or write has shown that it has the smaller size (short_read.c) */
     bool missed;       /* it may have dropped the answer that made the file longer */
     bool undone;       /* a late store may have made it longer, since visits began to bring a cut */
     bool set;          /* by an answer that the kernel takes in any case, and at any later time */
@@ -133,10 +133,10 @@ struct fuse_front {
     struct fuse_names files;              /* and all else */
     struct list holds;                    /* files that LOOKUP holds open for an OPEN (again.c) */
     uint32_t hold_count;
-    uint64_t slow_ns;              /* when the last slow request ended (again.c) */
+    uint64_t slow_ns;              /* when the last slow request was answered (again.c) */
     struct list drops;             /* of pages (notify.c), */
     struct waitq dropped;          /* and one has ended */
-    uint32_t forgettings;          /* of names, for recalls; their ends wake the same */
+    uint32_t forgettings;          /* names that recalls wait for; each end wakes dropped */
     uint32_t crossed[FUSE_WAITED]; /* threads + 1 whose change was just refused (moved.c) */
     struct list stores;            /* of sizes, on their way to the kernel (notify.c) */
     struct list probes;            /* questions for a page (notify.c) */

@@ -19,7 +19,7 @@
  * N3. An inode gets the set-group-id bit only from a member of the group that it has then.
  * N4. Who takes set-id bits away sets no other bit (META_DISARMS). He may not be the owner.
  * N5. The last daemon's second try may have happened. So the next one makes it, too, in the
- *     caller's own name: that finds the answer. And what it has sent is not judged here again.
+ *     caller's own name: that finds the answer. A call that was sent is not judged here again.
  *
  * Limits. The kernel's word counts for root. If /proc does not show a caller, he has no
  * capabilities, and the kernel's word counts for his groups. The second try of a rename that takes

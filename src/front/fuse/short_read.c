@@ -32,7 +32,7 @@
 #include "front/fuse/visit.h"
 
 #define WAIT_NS      (250 * NS_PER_MS) /* a recall may wait for it, and then for a writeback */
-#define LOCK_NS      (50 * NS_PER_MS)  /* a writer who has the lock for longer waits for our page */
+#define LOCK_NS      (50 * NS_PER_MS)  /* a writer with the lock may wait for our page */
 #define PAUSE_MIN_NS (50 * NS_PER_US)
 #define PAUSE_MAX_NS (10 * NS_PER_MS)
 
@@ -53,7 +53,7 @@ static may_yield void bring_size(struct fuse_front *front, struct fuse_short *st
     else
         fuse_drop_begins(front, &state->drop, client_file_ino(file)); /* E3 */
     state->has_brought = true;
-    fuse_visit_shorten(front, file, end, state->deadline_ns);
+    fuse_visit_shorten(front, file, end, state->began_ns + WAIT_NS);
 }
 
 bool fuse_short_is_early(struct fuse_request *request, struct fuse_short *state,
@@ -67,14 +67,14 @@ bool fuse_short_is_early(struct fuse_request *request, struct fuse_short *state,
         (bytes > 0 && !fuse_may_be_longer(front, ino, end)) ||
         PLANT(FUSE_SHORT_READ_EARLY)) /* E1 */
         return false;
-    state->deadline_ns = state->deadline_ns ? state->deadline_ns : env_now_ns() + WAIT_NS;
-    if (request->replied || env_now_ns() >= state->deadline_ns ||
-        fuse_visit_size(front, file, state->deadline_ns, &size) < 0 || size <= end)
+    state->began_ns = state->began_ns ? state->began_ns : env_now_ns();
+    const uint64_t deadline_ns = state->began_ns + WAIT_NS;
+    if (request->replied || env_now_ns() >= deadline_ns ||
+        fuse_visit_size(front, file, deadline_ns, &size) < 0 || size <= end)
         return false;
     state->pause_ns = MIN(MAX(2 * state->pause_ns, PAUSE_MIN_NS), PAUSE_MAX_NS);
     if (!keeps_writers_out(front, ino, state))
-        return !client_is_mixed(front->client, ino) ||
-               env_now_ns() + WAIT_NS < state->deadline_ns + LOCK_NS;
+        return !client_is_mixed(front->client, ino) || env_now_ns() < state->began_ns + LOCK_NS;
     bring_size(front, state, file, end);
     return true;
 }

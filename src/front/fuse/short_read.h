@@ -8,7 +8,7 @@
 
 /* What one READ has begun. All zeroes at first. */
 struct fuse_short {
-    uint64_t deadline_ns;
+    uint64_t began_ns; /* when it began to wait */
     uint64_t pause_ns;
     struct fuse_visit *lock; /* NULL: none has the inode's lock */
     bool has_brought;        /* a smaller size, by visits that may wait for the READ's pages */

@@ -254,7 +254,8 @@ int fuse_visit_dir(struct fuse_front *front, uint64_t node, uint64_t deadline_ns
     return await_look(visit, deadline_ns);
 }
 
-/* Its name is its own, because the one before may still wait for the READ. The caller puts it. */
+/* It takes no lock, but is named like a visit that does: the holder's name may be in use by an
+ * earlier visit, which waits for the READ (V5). The caller puts it. */
 static may_yield struct fuse_visit *visit_for_read(struct fuse_front *front,
                                                    const struct client_file *file, bool peeks,
                                                    uint64_t end, uint64_t deadline_ns)
