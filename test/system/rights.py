@@ -259,15 +259,15 @@ def open_lists(demo, other):
 def recalled_list(a, b):
     """The second question comes after a recall, and gets no lease."""
     name = "system.posix_acl_access"
+    lists = [acl((1, 7, 0), (2, 7, uid), (4, 0, 0), (16, 7, 0), (32, 0, 0)) for uid in range(100, 106)]
     put(f"{b}/recalled", "")
+    os.setxattr(f"{b}/recalled", name, lists[0])
+    time.sleep(2 * LEASE_S)  # an inode that has just changed gets no lease
     fd = os.open(f"{a}/recalled", os.O_RDONLY)
-    for uid in range(100, 106):
-        new = acl((1, 7, 0), (2, 7, uid), (4, 0, 0), (16, 7, 0), (32, 0, 0))
-        os.setxattr(f"{b}/recalled", name, new)
-        if uid == 100:
-            time.sleep(LEASE_S)  # an inode that has just changed gets no lease
-            os.fstat(fd)
-        check(os.getxattr(fd, name)[12:20] == new[12:20], f"the list that names {uid} is missing")
+    for number, new in enumerate(lists):
+        if number > 0:
+            os.setxattr(f"{b}/recalled", name, new)
+        check(os.getxattr(fd, name)[12:20] == new[12:20], f"list {number} is missing")
     os.close(fd)
 
 
