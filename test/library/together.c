@@ -83,7 +83,7 @@ static void *extend(void *arg)
 }
 
 /* Both sides make a file longer at once. The kernel drops answers about its size while it writes
- * (front/fuse/notify.c). */
+ * (front/fuse/sizes.c). */
 void case_growth(void)
 {
     enum { GROWN_FILES = 40 };

@@ -21,7 +21,8 @@ struct message {
     struct waitq wait; /* of the side that sent it */
     uint64_t unique;
     bool done;
-    int result; /* bytes of the answer, or -errno */
+    bool sleeps; /* a store has set its size, and waits for the page */
+    int result;  /* bytes of the answer, or -errno */
     uint32_t bytes;
     uint8_t data[KERNEL_MESSAGE_BYTES];
 };
@@ -115,7 +116,24 @@ static void answer_fiber(void *arg)
     end_fiber(arg);
 }
 
-static int notice_do(const struct message *message)
+static void asleep_fiber(void *arg)
+{
+    struct message *message = arg;
+    message->sleeps = true;
+    waitq_wake_all(&message->wait);
+}
+
+static int store_do(struct message *message, const struct fuse_notify_store_out *what,
+                    const uint8_t *bytes)
+{
+    struct kernel_device *device = message->device;
+    const int result = device->store_size(device->context, what);
+    if (result > 0)
+        reactor_spawn(sim_node_reactor(device->daemon), "fuse-asleep", asleep_fiber, message);
+    return result < 0 ? result : device->store(device->context, what, bytes);
+}
+
+static int notice_do(struct message *message)
 {
     struct kernel_device *device = message->device;
     struct fuse_out_header head;
@@ -132,8 +150,8 @@ static int notice_do(const struct message *message)
         return device->forget_name(device->context, what.entry.parent,
                                    slice_of(body + sizeof what.entry, what.entry.namelen));
     if (head.error == FUSE_NOTIFY_STORE)
-        return device->store(device->context, &what.store,
-                             message->bytes == head.len ? body + sizeof what.store : NULL);
+        return store_do(message, &what.store,
+                        message->bytes == head.len ? body + sizeof what.store : NULL);
     assert(head.error == FUSE_NOTIFY_INVAL_INODE);
     const int result = device->forget_attr(device->context, what.inode.ino);
     return result < 0 ? result : device->forget_pages(device->context, &what.inode);
@@ -220,7 +238,8 @@ static int64_t device_writev(struct fuse_device *base, const struct iovec *parts
     return result < 0 ? result : (int64_t)head.len;
 }
 
-static int64_t device_notify(struct fuse_device *base, const struct iovec *parts, int count)
+static int64_t device_store(struct fuse_device *base, const struct iovec *parts, int count,
+                            fuse_sized_fn sized, void *context)
 {
     struct kernel_device *device = container_of(base, struct kernel_device, base);
     struct fuse_out_header head;
@@ -229,10 +248,19 @@ static int64_t device_notify(struct fuse_device *base, const struct iovec *parts
     for (int i = 0; i < count && parts[i].iov_base; i++)
         add(message, parts[i].iov_base, parts[i].iov_len);
     reactor_spawn(sim_node_reactor(device->programs), "fuse-notice", notice_fiber, message);
+    while (!message->done && !message->sleeps)
+        (void)waitq_wait(&message->wait, 0);
+    if (sized && !message->done)
+        sized(context);
     await_end(message);
     int result = message->result;
     message_free(message);
     return result < 0 ? result : (int64_t)head.len;
+}
+
+static int64_t device_notify(struct fuse_device *base, const struct iovec *parts, int count)
+{
+    return device_store(base, parts, count, NULL, NULL);
 }
 
 static void visit_fiber(void *arg)
@@ -311,6 +339,7 @@ void kernel_device_init(struct kernel_device *device, struct sim_node *programs,
     *device = (struct kernel_device){.base = {.read = device_read,
                                               .writev = device_writev,
                                               .notify = device_notify,
+                                              .store = device_store,
                                               .gone = device_gone,
                                               .renames = device_renames,
                                               .changes_name = device_renames,

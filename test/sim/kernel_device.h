@@ -21,6 +21,8 @@ struct kernel_device {
     int (*forget_attr)(void *context, uint64_t ino);
     may_yield int (*forget_name)(void *context, uint64_t dir, struct slice name);
     may_yield int (*forget_pages)(void *context, const struct fuse_notify_inval_inode_out *what);
+    /* A store sets the size, and then takes its page. 1: that is locked. 0, or -errno. */
+    may_yield int (*store_size)(void *context, const struct fuse_notify_store_out *what);
     /* bytes NULL: they cannot be read. */
     may_yield int (*store)(void *context, const struct fuse_notify_store_out *what,
                            const uint8_t *bytes);

@@ -259,20 +259,29 @@ void pages_free(struct kernel *kernel)
 
 static int forget_pages(void *context, const struct fuse_notify_inval_inode_out *what)
 {
+    stall();
     pages_drop(context, inode_take(context, what->ino), (uint64_t)what->off,
                what->len > 0 ? (uint64_t)(what->off + what->len) : UINT64_MAX);
     return 0;
 }
 
-static int store(void *context, const struct fuse_notify_store_out *what, const uint8_t *bytes)
+static int store_size(void *context, const struct fuse_notify_store_out *what)
 {
+    stall();
     struct inode *inode = inode_find(context, what->nodeid);
     if (!inode)
         return -ENOENT;
     assert(what->offset % PAGE + what->size <= PAGE);
+    if (what->offset + what->size > inode->size)
+        grow(context, inode, what->offset + what->size);
+    const struct page *page = inode->pages[what->offset / PAGE];
+    return page && page->locked;
+}
+
+static int store(void *context, const struct fuse_notify_store_out *what, const uint8_t *bytes)
+{
+    struct inode *inode = inode_take(context, what->nodeid);
     const uint64_t end = what->offset + what->size;
-    if (end > inode->size)
-        grow(context, inode, end);
     const bool is_last = end == inode->size;
     struct page *page = page_grab(context, inode, what->offset / PAGE, true);
     if (bytes)
@@ -295,6 +304,7 @@ static bool has_page(void *context, uint64_t ino, uint64_t offset)
 void pages_serve(struct kernel_device *device)
 {
     device->forget_pages = forget_pages;
+    device->store_size = store_size;
     device->store = store;
     device->has_page = has_page;
 }

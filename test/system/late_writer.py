@@ -86,7 +86,7 @@ def stall(demo, core, paths, name, offset):
 
 
 def late_seeker(demo, core, paths):
-    """The other mount has cut the file. It changes the file again before the lseek uses its answer (front/fuse/notify.c)."""
+    """The other mount has cut the file. It changes the file again before the lseek uses its answer (front/fuse/sizes.c)."""
     here, there = (os.open(path, os.O_RDWR | os.O_CREAT) for path in paths)
     os.pwrite(here, b"a" * (2 * PAGE), 0)
     with mmap.mmap(here, PAGE) as mapped:

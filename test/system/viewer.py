@@ -115,7 +115,7 @@ def writeback_in_truncation(demo, here, there):
 
 
 def next_daemon_seeks(demo, other):
-    """The next daemon does not know which sizes the kernel has (front/fuse/notify.c)."""
+    """The next daemon does not know which sizes the kernel has (front/fuse/sizes.c)."""
     files = {}
     for mode, size in itertools.product((os.O_RDWR, os.O_RDONLY), (18, 0)):
         name = f"cut-{mode}-{size}"

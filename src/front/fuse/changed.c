@@ -24,7 +24,7 @@
  * C3. The kernel drops what programs are told of a file while a call takes one of its names. That
  *     call has ended when its thread asks again, or ANSWER_LATE_NS after its answer.
  *
- * Limits. A visit still brings the count of links (notify.c). And the kernel misses a name that
+ * Limits. A visit still brings the count of links (sizes.c). And the kernel misses a name that
  * another mount adds during C3. If that is removed here at once, its count is too low. */
 #include "front/fuse/changed.h"
 

@@ -20,6 +20,9 @@ struct fuse_errand {
     bool peeks;            /* at the size that the kernel has, without a question to us */
 };
 
+/* The kernel has taken the size of a store, and waits for the page. */
+typedef void (*fuse_sized_fn)(void *context);
+
 /* The way to a process that writes notifications (notifier.c). */
 struct fuse_notifier {
     int socket;
@@ -33,6 +36,9 @@ void fuse_notifier_open(struct fuse_notifier *notifier, int socket, int device);
 /* writev to the device. */
 may_yield int64_t fuse_notifier_write(struct fuse_notifier *notifier, const struct iovec *parts,
                                       int count);
+/* struct fuse_device.store. */
+may_yield int64_t fuse_notifier_store(struct fuse_notifier *notifier, const struct iovec *parts,
+                                      int count, fuse_sized_fn sized, void *context);
 /* struct fuse_device.visit. */
 may_yield int64_t fuse_notifier_visit(struct fuse_notifier *notifier,
                                       const struct fuse_errand *errand);
@@ -55,6 +61,10 @@ struct fuse_device {
      * have to answer: the thread goes on meanwhile. */
     /* A part without an address stands for bytes that cannot be read. */
     may_yield int64_t (*notify)(struct fuse_device *device, const struct iovec *parts, int count);
+    /* The same for FUSE_NOTIFY_STORE. If it has to wait for its page, sized is called once before
+     * the return. May be NULL: notify does it, and never waits for a page. */
+    may_yield int64_t (*store)(struct fuse_device *device, const struct iovec *parts, int count,
+                               fuse_sized_fn sized, void *context);
     /* Is the mount over? */
     may_yield bool (*gone)(struct fuse_device *device);
     /* Is the calling thread at a rename? True also if nobody knows. May be NULL: nobody does. */

@@ -544,6 +544,12 @@ static may_yield int64_t device_notify(struct fuse_device *device, const struct 
     return fuse_notifier_write(device->notifier, parts, count);
 }
 
+static may_yield int64_t device_store(struct fuse_device *device, const struct iovec *parts,
+                                      int count, fuse_sized_fn sized, void *context)
+{
+    return fuse_notifier_store(device->notifier, parts, count, sized, context);
+}
+
 static may_yield int64_t device_visit(struct fuse_device *device, const struct fuse_errand *errand)
 {
     return fuse_notifier_visit(device->notifier, errand);
@@ -563,6 +569,7 @@ static struct fuse_device *device_new(struct fuse_front *front, int fd, uint32_t
         .read = device_read,
         .writev = device_writev,
         .notify = device_notify,
+        .store = device_store,
         .gone = device_gone,
         .renames = fuse_thread_renames,
         .replaces_none = fuse_thread_replaces_none,

@@ -87,7 +87,6 @@ struct fuse_size {
     bool cut;          /* the kernel may still take the file for longer */
     bool unseen;       /* no visit or write has shown that it has the smaller size (short_read.c) */
     bool missed;       /* it may have dropped the answer that made the file longer */
-    bool undone;       /* a late store may have made it longer, since visits began to bring a cut */
     bool set;          /* by an answer that the kernel takes in any case, and at any later time */
 };
 

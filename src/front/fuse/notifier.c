@@ -10,10 +10,15 @@
  * ends when the next daemon has answered what the kernel waits for. The notifier also makes the
  * system calls of visits (visit.c), which wait for the daemon in the same way.
  *
+ * A store sets the file's size first, and then waits for its page. The daemon has to know when the
+ * size is there (sizes.c). So a thread of our own writes a store, and we say when it is asleep.
+ *
  * Crash. The notifier dies: the daemon crashes at once, too. It could not have pages dropped any
  * more. The next daemon has a new notifier, and drops them all.
  *
- * Limits. If there is no next daemon, it may stay until the connection is aborted (umount -f). */
+ * Limits. If there is no next daemon, it may stay until the connection is aborted (umount -f).
+ * Without /proc, nobody sees that a store is asleep. One that sleeps for another reason, such as
+ * memory that was swapped out, has no size set yet. */
 #include "front/fuse/fuse_internal.h"
 
 #include <fcntl.h>
@@ -32,15 +37,20 @@
 #include "base/mem.h"
 #include "env/blocking.h"
 #include "env/linux.h"
+#include "front/fuse/aside.h"
 
 enum {
     MESSAGE_BYTES = FUSE_STORE_BYTES + 64, /* or a name; and some numbers */
-    VISITORS_MAX = 256,                    /* threads */
+    THREADS_MAX = 256,                     /* for visits, and as many for stores */
 };
+#define WATCH_MIN_NS (200 * NS_PER_US)
+#define WATCH_MAX_NS (100 * NS_PER_MS)
 
 enum deed {
     WRITES, /* data, to the device */
+    STORES, /* the same; an answer with EINPROGRESS may come before the last one */
     VISITS, /* data has a struct errand */
+    DEEDS
 };
 
 /* struct fuse_errand. An empty text stands for NULL. */
@@ -68,7 +78,10 @@ struct job {
     int socket;
     int device;
     const char *mountpoint;
-    struct blocking *visitors; /* NULL: none was needed yet */
+    struct blocking *threads[DEEDS]; /* NULL: none was needed yet */
+    uint32_t thread;                 /* that writes the store; it sets that itself */
+    bool done;
+    struct waitq wait;
     struct message message;
 };
 
@@ -162,18 +175,73 @@ static int64_t do_visit(void *arg)
     return visitor.size + 1; /* -1 would mean an error */
 }
 
+static may_yield void send_result(const struct job *job, int64_t result)
+{
+    struct message message = {.id = job->message.id, .result = result};
+    const struct iovec part = {&message, offsetof(struct message, data)};
+    (void)linux_fd_writev(job->socket, &part, 1); /* nobody may be there any more */
+}
+
+/* Returns how many parts it has. */
+static int parts_of(struct message *message, struct iovec ret_parts[2])
+{
+    ret_parts[0] = (struct iovec){message->data, message->bytes};
+    ret_parts[1] = (struct iovec){NULL, message->missing};
+    return message->missing ? 2 : 1;
+}
+
+static int64_t do_store(void *arg)
+{
+    struct job *job = arg;
+    struct iovec parts[2];
+    const int count = parts_of(&job->message, parts);
+    __atomic_store_n(&job->thread, (uint32_t)gettid(), __ATOMIC_RELEASE);
+    return writev(job->device, parts, count);
+}
+
+static bool is_asleep(const struct job *job)
+{
+    char text[FUSE_CALLER_TEXT];
+    const uint32_t thread = __atomic_load_n(&job->thread, __ATOMIC_ACQUIRE);
+    return thread != 0 && fuse_thread_read(thread, "status", text) && strstr(text, "\nState:\tD");
+}
+
+static may_yield void store_fiber(void *arg)
+{
+    struct job *job = arg;
+    job->message.result = blocking_call(job->threads[STORES], do_store, job);
+    job->done = true;
+    waitq_wake_all(&job->wait);
+}
+
+static may_yield int64_t watch_store(struct job *job)
+{
+    uint64_t pause_ns = WATCH_MIN_NS;
+    waitq_init(&job->wait);
+    fiber_spawn("fuse-store", store_fiber, job);
+    while (!job->done && !is_asleep(job)) {
+        (void)waitq_wait(&job->wait, env_now_ns() + pause_ns);
+        pause_ns = MIN(2 * pause_ns, WATCH_MAX_NS);
+    }
+    if (!job->done)
+        send_result(job, -EINPROGRESS);
+    while (!job->done)
+        (void)waitq_wait(&job->wait, 0);
+    return job->message.result;
+}
+
 static may_yield void job_fiber(void *arg)
 {
     struct job *job = arg;
-    const struct iovec data[2] = {{job->message.data, job->message.bytes},
-                                  {NULL, job->message.missing}};
-    if (job->message.deed == WRITES)
-        job->message.result =
-            linux_fd_writev_apart(job->device, data, job->message.missing ? 2 : 1);
-    else if (job->visitors)
-        job->message.result = blocking_call(job->visitors, do_visit, job);
-    const struct iovec answer = {&job->message, offsetof(struct message, data)};
-    (void)linux_fd_writev(job->socket, &answer, 1); /* nobody may be there any more */
+    struct iovec parts[2];
+    const int count = parts_of(&job->message, parts);
+    const enum deed deed = job->message.deed;
+    if (deed == VISITS)
+        send_result(job, job->threads[deed] ? blocking_call(job->threads[deed], do_visit, job) : 0);
+    else if (job->threads[deed])
+        send_result(job, watch_store(job));
+    else
+        send_result(job, linux_fd_writev_apart(job->device, parts, count));
     mem_free(job);
 }
 
@@ -185,9 +253,10 @@ static may_yield void notifier_fiber(void *arg)
         *job = *origin;
         if (linux_fd_read(job->socket, &job->message, sizeof job->message) <= 0)
             _exit(0); /* the daemon has ended */
-        if (job->message.deed != WRITES && !origin->visitors &&
-            blocking_new(1, VISITORS_MAX, &origin->visitors) == 0)
-            job->visitors = origin->visitors;
+        const enum deed deed = job->message.deed;
+        if (deed != WRITES && !origin->threads[deed] &&
+            blocking_new(1, THREADS_MAX, &origin->threads[deed]) == 0)
+            job->threads[deed] = origin->threads[deed];
         fiber_spawn("fuse-notify", job_fiber, job);
     }
 }
@@ -233,6 +302,8 @@ struct notice {
     int64_t result;
     bool done;
     struct waitq wait;
+    fuse_sized_fn sized; /* of a store */
+    void *context;
 };
 
 static void notice_end(struct notice *notice, int64_t result)
@@ -260,7 +331,9 @@ static may_yield void answers_fiber(void *arg)
     int64_t got;
     while ((got = linux_fd_read(notifier->socket, &answer, sizeof answer)) > 0) {
         list_for_each_safe (notice, after, &notifier->notices, link) {
-            if (notice->id == answer.id)
+            if (notice->id == answer.id && notice->sized && answer.result == -EINPROGRESS)
+                notice->sized(notice->context);
+            else if (notice->id == answer.id)
                 notice_end(notice, answer.result);
         }
     }
@@ -279,12 +352,12 @@ void fuse_notifier_open(struct fuse_notifier *notifier, int socket, int device)
 }
 
 static may_yield int64_t ask(struct fuse_notifier *notifier, enum deed deed,
-                             const struct iovec *parts, int count)
+                             const struct iovec *parts, int count, struct notice notice)
 {
     struct message message = {
         .id = ++notifier->ids, .device_number = notifier->device_number, .deed = deed};
-    struct notice notice = {.id = message.id};
     struct writer writer;
+    notice.id = message.id;
     writer_init(&writer, message.data, sizeof message.data);
     for (int i = 0; i < count; i++) {
         if (parts[i].iov_base)
@@ -310,7 +383,13 @@ static may_yield int64_t ask(struct fuse_notifier *notifier, enum deed deed,
 
 int64_t fuse_notifier_write(struct fuse_notifier *notifier, const struct iovec *parts, int count)
 {
-    return ask(notifier, WRITES, parts, count);
+    return ask(notifier, WRITES, parts, count, (struct notice){0});
+}
+
+int64_t fuse_notifier_store(struct fuse_notifier *notifier, const struct iovec *parts, int count,
+                            fuse_sized_fn sized, void *context)
+{
+    return ask(notifier, STORES, parts, count, (struct notice){.sized = sized, .context = context});
 }
 
 int64_t fuse_notifier_visit(struct fuse_notifier *notifier, const struct fuse_errand *errand)
@@ -320,5 +399,5 @@ int64_t fuse_notifier_visit(struct fuse_notifier *notifier, const struct fuse_er
     snprintf(sent.attribute, sizeof sent.attribute, "%s",
              errand->attribute ? errand->attribute : "");
     /* Its requests tell how far it has come. */
-    return ask(notifier, VISITS, &(struct iovec){&sent, sizeof sent}, 1) - 1;
+    return ask(notifier, VISITS, &(struct iovec){&sent, sizeof sent}, 1, (struct notice){0}) - 1;
 }

@@ -24,13 +24,19 @@ may_yield void fuse_drop_attr(struct fuse_front *front, uint64_t ino);
 may_yield must_check int fuse_drop_pages(struct fuse_front *front, uint64_t ino);
 /* The same for the pages that have bytes of from..to; from < to. */
 may_yield void fuse_drop_range(struct fuse_front *front, uint64_t ino, uint64_t from, uint64_t to);
+/* Drop all pages, without fuse_push_size. Answers about the inode wait meanwhile. */
+may_yield void fuse_clear_pages(struct fuse_request *request, uint64_t ino);
+/* Tell the kernel that the file has so many bytes at least, and wait until it knows. size > 0. */
+may_yield void fuse_send_size(struct fuse_front *front, uint64_t ino, uint64_t size);
+/* Wait until no store of a greater size is on its way to the kernel. */
+may_yield void fuse_await_stores(struct fuse_front *front, uint64_t ino, uint64_t size);
 /* Has the kernel the page at this offset, valid and within its size? That waits for no lock. */
 may_yield bool fuse_has_page(struct fuse_request *request, uint64_t ino, uint64_t offset);
 /* The same for the request's file, and are these bytes of the page all zero? */
 may_yield bool fuse_has_zeroes(struct fuse_request *request, uint64_t offset, uint32_t bytes);
-/* Wait until nobody has that page of the request's file locked. False: not by the deadline. The
- * page lies within the kernel's size. */
-may_yield bool fuse_await_page(struct fuse_request *request, uint64_t offset, uint64_t deadline_ns);
+/* Wait until nobody has that page of the request's file locked. False: the kernel has waited for it
+ * for wait_ns. The page lies within the kernel's size. */
+may_yield bool fuse_await_page(struct fuse_request *request, uint64_t offset, uint64_t wait_ns);
 /* Put bytes of the request's file into the kernel's pages. Its size grows to their end. Not for a
  * page that is locked until the request's answer. */
 may_yield void fuse_store_bytes(struct fuse_request *request, uint64_t offset, struct slice bytes);

@@ -221,8 +221,10 @@ int fuse_op_open(struct fuse_request *request)
         fuse_forget_attr(request, attr.ino);
     open_encode(request, file, in.flags, &out);
     fuse_keep_file(request, &out);
-    if ((in.flags & O_ACCMODE) == O_RDWR)
-        fuse_latch_await(request); /* Z2 in latch.c */
+    if ((in.flags & O_ACCMODE) == O_RDWR) {
+        fuse_latch_await(request);                   /* Z2 in latch.c */
+        fuse_await_growth(request->front, attr.ino); /* G3 in sizes.c */
+    }
     if ((in.flags & O_ACCMODE) == O_RDONLY && (out.open_flags & FOPEN_KEEP_CACHE) &&
         is_large(file)) {
         const struct file_time before = client_access_time(request->front->client, attr.ino);

@@ -19,7 +19,7 @@
  * Limits. Without visits, one check may go by the old rights. So may one of the root by a thread
  * that /proc does not show, and one of a directory that has no row (inodes.c).
  *
- * Not here. The rights of regular files (notify.c). */
+ * Not here. The rights of regular files (sizes.c). */
 #include "front/fuse/rights.h"
 
 #include <sys/stat.h>

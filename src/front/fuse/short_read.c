@@ -17,10 +17,11 @@
  *
  * Invariants.
  * E1. No visit is made for the usual end of a file. One is if the READ gets nothing, or if a
- *     smaller size was noted, and the kernel has not been seen to have it (notify.c).
+ *     smaller size was noted, and the kernel has not been seen to have it (sizes.c).
  * E2. These visits ask no server. A recall may wait for the READ's pages, and a server for that.
  * E3. Who brings the size zeroes the rest of the last page afterwards. So no other answer about the
  *     inode leaves until he has ended, and writers are kept out (T6 in tail.c).
+ * E4. A visit looks only when no greater size is on its way, and none will be sent (G1 in sizes.c).
  *
  * Limits. The answer leaves after WAIT_NS in any case, and at once if no visit is possible. It
  * leaves after LOCK_NS if a writer here has the lock: he may wait for the READ's page. A reader who
@@ -69,6 +70,8 @@ bool fuse_short_is_early(struct fuse_request *request, struct fuse_short *state,
         return false;
     state->began_ns = state->began_ns ? state->began_ns : env_now_ns();
     const uint64_t deadline_ns = state->began_ns + WAIT_NS;
+    fuse_note_short(front, file, end); /* E4 */
+    fuse_await_stores(front, ino, end);
     if (request->replied || env_now_ns() >= deadline_ns ||
         fuse_visit_size(front, file, deadline_ns, &size) < 0 || size <= end)
         return false;

@@ -2,7 +2,7 @@
 #ifndef CFS_FRONT_FUSE_SIZES_H
 #define CFS_FRONT_FUSE_SIZES_H
 
-/* What the kernel knows of the sizes of files (theory in notify.c). */
+/* What the kernel knows of the sizes of files (theory in sizes.c). */
 
 #include "client/client_adapter.h"
 
@@ -10,7 +10,7 @@ struct fuse_front;
 struct fuse_request;
 
 /* The answer to a request has a file's size, and the kernel takes it in any case. */
-void fuse_note_size(struct fuse_front *front, const struct wire_attr *attr);
+may_yield void fuse_note_size(struct fuse_front *front, const struct wire_attr *attr);
 /* The kernel takes a file to reach this far at least: it has written there, or listed the file. */
 void fuse_note_end(struct fuse_front *front, uint64_t ino, uint64_t end);
 /* The same for a write(2). */
@@ -22,19 +22,22 @@ uint64_t *fuse_size_zeroed(struct fuse_front *front, uint64_t ino);
 /* Was the last size that of fuse_note_size? The thread that has asked may still set it. */
 bool fuse_size_is_set(struct fuse_front *front, uint64_t ino);
 /* A READ has found the end of the file here. The kernel may take that for its size. */
-void fuse_note_short(struct fuse_front *front, const struct client_file *file, uint64_t end);
+may_yield void fuse_note_short(struct fuse_front *front, const struct client_file *file,
+                               uint64_t end);
 /* May the kernel's size be greater than that? */
 bool fuse_may_be_longer(struct fuse_front *front, uint64_t ino, uint64_t end);
 /* A visit has found that size in the kernel. */
 void fuse_note_seen(struct fuse_front *front, uint64_t ino, uint64_t seen);
-/* Tell the kernel that the file has the size of attr at least, which is not 0. */
-enum fuse_store {
-    FUSE_STORE_DROPS = 1,   /* all pages go first */
-    FUSE_STORE_BRIEFLY = 2, /* the last page is waited for, but for a second at most */
-    FUSE_STORE_CUTTING = 4, /* the request is a truncation, so no page is written back */
-};
+/* Tell the kernel that the file has the size of attr at least, which is not 0. drops: all pages go
+ * first. */
 may_yield void fuse_store_size(struct fuse_request *request, const struct wire_attr *attr,
-                               uint32_t flags);
+                               bool drops);
+/* The kernel is about to forget the file's attributes, and so to drop an answer that is under way.
+ * Tell it the size of that answer. */
+may_yield void fuse_push_size(struct fuse_front *front, uint64_t ino);
+/* Wait until the kernel has the greater sizes that it is being told. A new writer has to: they may
+ * come without the inode's lock (G3). */
+may_yield void fuse_await_growth(struct fuse_front *front, uint64_t ino);
 /* The answer to a question has a file's size. The kernel drops such an answer if it had to forget
  * something meanwhile, or if a program writes. So it is told a greater size in another way.
  * True: it may drop the answer, for any of these reasons. */
@@ -53,7 +56,7 @@ bool fuse_is_cut(struct fuse_front *front, const struct wire_attr *attr);
  * it. 0; -ERR_TIMED_OUT after a second; -EOPNOTSUPP: no visit is possible. */
 may_yield int fuse_bring_cut(struct fuse_front *front, uint64_t ino);
 /* A visit is answered with these. */
-void fuse_note_visit(struct fuse_front *front, const struct wire_attr *attr);
+may_yield void fuse_note_visit(struct fuse_front *front, const struct wire_attr *attr);
 /* The file was opened. told: the kernel was given its present attributes. */
 may_yield void fuse_note_open(struct fuse_front *front, const struct client_file *file, bool told);
 

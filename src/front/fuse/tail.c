@@ -51,7 +51,7 @@
  * If the true size stays, find_zeroes misses zeroes among which a program has stored. The next
  * daemon does not know the kernel's size, so it spares no tail before it has dropped the pages.
  *
- * Not here. How the kernel is told a size (notify.c). */
+ * Not here. How the kernel is told a size (sizes.c). */
 #include "front/fuse/tail.h"
 #include "front/fuse/patience.h"
 
@@ -279,7 +279,7 @@ int fuse_tail_before_cut(struct fuse_request *request, uint64_t size, struct fus
         return result;
     if (client_is_mixed(client, ino))
         spare_tail(request, tail, attr.size, size != attr.size);
-    fuse_store_size(request, &attr, FUSE_STORE_CUTTING);
+    fuse_store_size(request, &attr, false);
     if (!list_empty(&tail->link) && size == attr.size)
         find_zeroes(request, &tail->span);
     return 0;
@@ -303,7 +303,7 @@ bool fuse_tail_after_cut(struct fuse_request *request, const struct wire_attr *a
     if (attr->size == 0 || (grown ? attr->size <= fuse_kernel_size(front, attr->ino)
                                   : is_told(request, attr->ino, attr->size)))
         return false;
-    fuse_store_size(request, attr, FUSE_STORE_CUTTING);
+    fuse_store_size(request, attr, false);
     return true;
 }
 
@@ -312,9 +312,9 @@ void fuse_tail_secure(struct fuse_request *request, const struct wire_attr *attr
 {
     struct fuse_front *front = request->front;
     if (attr->size > 0 && client_has_grown(front->client, attr->ino))
-        fuse_store_size(request, attr, FUSE_STORE_DROPS);
+        fuse_store_size(request, attr, true);
     else if (attr->size > 0 && !is_told(request, attr->ino, zeroed_to))
-        fuse_store_size(request, attr, 0);
+        fuse_store_size(request, attr, false);
 }
 
 void fuse_tail_synced(struct fuse_request *request, const struct client_file *file)
@@ -324,5 +324,5 @@ void fuse_tail_synced(struct fuse_request *request, const struct client_file *fi
     client_file_attr(file, &attr);
     const bool ends_in_page = fuse_kernel_size(front, attr.ino) % (uint64_t)getpagesize() != 0;
     if (ends_in_page && fuse_tail_at_risk(front, attr.ino) && fuse_tail_grows(front, &attr))
-        fuse_store_size(request, &attr, FUSE_STORE_DROPS);
+        fuse_store_size(request, &attr, true);
 }

@@ -255,7 +255,7 @@ static may_yield bool is_free(struct fuse_request *request, uint64_t page, bool 
     const bool valid = fuse_has_page(request, ino, page);
     if (!valid && !was_read)
         return false;
-    return fuse_await_page(request, page, env_now_ns() + (valid && was_read ? VALID_NS : WAKE_NS));
+    return fuse_await_page(request, page, valid && was_read ? VALID_NS : WAKE_NS);
 }
 
 bool fuse_passage_mend(struct fuse_request *request, const struct fuse_passage *write)

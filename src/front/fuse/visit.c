@@ -2,7 +2,7 @@
 /* Visits: system calls of our own on a file or directory of the mount.
  *
  * Problem. No notification keeps writers out of a file (tail.c), and none tells the kernel a
- * smaller size (notify.c). A program can do both.
+ * smaller size (sizes.c). A program can do both.
  *
  * Way. The notifier is that program. It opens the file's handle. Then it removes an extended
  * attribute whose name is secret. Linux has the lock of the inode until we answer, and we refuse

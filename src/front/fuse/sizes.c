@@ -1,0 +1,364 @@
+/* SPDX-License-Identifier: MIT */
+/* The size that the kernel has of a file.
+ *
+ * Problem. The kernel drops an answer that was under way when it was told to forget. It gives that
+ * answer to the program that asked, and does not use it itself: stat(2) would tell a size, and a
+ * read or a load through a mapping would find less. It has more reasons to drop an answer
+ * (fuse_change_attributes): a write has ended since it asked, or one that makes the file longer has
+ * begun (FUSE_I_SIZE_UNSTABLE). Or it has taken another answer meanwhile. We cannot see that
+ * coming: the write may begin after our answer.
+ *
+ * Way. A row has the size that the kernel was told last. A greater size goes by a store (notify.c).
+ * Before the kernel forgets, it is told the size of the last answer so. If others have made an open
+ * file longer, the store comes before the answer. What this mount writes, the kernel counts itself,
+ * so a mount that is alone sends none. If the file was not open when it grew, the store comes
+ * before the answer to its first open.
+ *
+ * A kernel that drops an answer checks rights by what it had before, however old that is. A store
+ * costs it the rest of the answer, too. So a visit brings new rights whenever the answer may be
+ * dropped. If programs write the file, another visit keeps them out meanwhile.
+ *
+ * No notification tells a smaller size. A read finds the end (short_read.c), and stat(2) gets our
+ * answer. But lseek(SEEK_END) would give the old end. So before the first one after a cut, a visit
+ * brings the size (visit.c), again and again until the kernel had nothing to forget meanwhile.
+ * The first visit does not count: a late answer with the old size may make the kernel drop it.
+ * If programs write the file through pages, every question brings it so (T6 in tail.c).
+ *
+ * Invariants. A store may be on its way for any time, and makes the file longer when it arrives.
+ * G1. An answer with a smaller size leaves only when all stores of greater ones have arrived.
+ * G2. No question sends a store from before a cut that the row has. Other verbs may: they have the
+ *     inode's lock, and the kernel gets their size from their answer anyway.
+ * G3. An open for reading and writing waits for growth that is under way.
+ *
+ * Crash. The next daemon has no rows of sizes, and other files may displace a row. The client then
+ * says whether an open file may have been cut (K7 in client/known.c).
+ *
+ * Limits. That lseek may give the old end if its answer is dropped, and no visit has succeeded
+ * within VISIT_NS or SEEK_TRIES (op_attr.c), or /proc does not show the call. A cut is missed if
+ * the file had no row and was not open. Without a visit, one check of rights may go by old ones.
+ *
+ * Not here. What the kernel zeroes in its pages because its size is old (tail.c). The rights of
+ * directories (rights.c). */
+#include "front/fuse/fuse_internal.h"
+
+#include <sys/stat.h>
+
+#include "base/hash.h"
+#include "front/fuse/patience.h"
+#include "front/fuse/tail.h"
+#include "front/fuse/visit.h"
+
+#define ASKED_NS NS_PER_MS /* a request was sent so long before we read it, at most */
+
+enum { SIZE_WAYS = 16 };
+
+/* ---- rows ------------------------------------------------------------------------------------ */
+
+/* The row of the inode, or the one that it would get. Files that programs write through pages keep
+ * their rows: tail.c depends on them. */
+static struct fuse_size *size_row(struct fuse_front *front, uint64_t ino)
+{
+    const uint64_t place = hash_u64(ino) % FUSE_NAMED;
+    struct fuse_size *rows = &front->sizes[round_down(place, SIZE_WAYS)];
+    for (uint64_t i = 0; i < SIZE_WAYS; i++) {
+        if (rows[i].ino == ino)
+            return &rows[i];
+    }
+    for (uint64_t i = 0; i < SIZE_WAYS; i++) {
+        struct fuse_size *row = &rows[(place + i) % SIZE_WAYS];
+        if (row->ino == 0 || !client_is_mixed(front->client, row->ino))
+            return row;
+    }
+    return &front->sizes[place];
+}
+
+static uint64_t rights_of(const struct wire_attr *attr)
+{
+    return hash_u64((uint64_t)attr->uid << 32 | attr->gid) ^ attr->mode;
+}
+
+/* G1. The row comes first. So no greater size is sent meanwhile. */
+static may_yield void size_set(struct fuse_front *front, struct fuse_size size)
+{
+    struct fuse_size *row = size_row(front, size.ino);
+    size.set |= row->set && row->ino == size.ino && row->size == size.size;
+    size.unseen = row->ino == size.ino ? row->unseen || size.size < row->size : size.cut;
+    size.lowered = row->lowered + (row->ino == size.ino && size.size < row->size);
+    size.zeroed = row->ino == size.ino ? row->zeroed : 0;
+    *row = size;
+    fuse_await_stores(front, size.ino, size.size);
+}
+
+void fuse_note_size(struct fuse_front *front, const struct wire_attr *attr)
+{
+    if (!S_ISREG(attr->mode))
+        return;
+    client_size_told(front->client, attr->ino, attr->size);
+    size_set(front,
+             (struct fuse_size){
+                 .ino = attr->ino, .size = attr->size, .rights = rights_of(attr), .set = true});
+}
+
+void fuse_note_end(struct fuse_front *front, uint64_t ino, uint64_t end)
+{
+    struct fuse_size *size = size_row(front, ino);
+    if (size->ino != ino)
+        return;
+    size->size = MAX(size->size, end);
+    size->set = false;
+}
+
+void fuse_note_written(struct fuse_front *front, uint64_t ino, uint64_t end)
+{
+    struct fuse_size *size = size_row(front, ino);
+    if (size->ino == ino && size->set && !size->cut)
+        size->unseen = false; /* the call that has set the size had the lock, so it has ended */
+    fuse_note_end(front, ino, end);
+}
+
+uint64_t *fuse_size_zeroed(struct fuse_front *front, uint64_t ino)
+{
+    struct fuse_size *size = size_row(front, ino);
+    return size->ino == ino ? &size->zeroed : NULL;
+}
+
+bool fuse_size_is_set(struct fuse_front *front, uint64_t ino)
+{
+    const struct fuse_size *size = size_row(front, ino);
+    return size->ino == ino && size->set;
+}
+
+/* A read may have been overtaken by a write of ours. That does not matter if others write, too. */
+void fuse_note_short(struct fuse_front *front, const struct client_file *file, uint64_t end)
+{
+    struct wire_attr attr;
+    client_file_attr(file, &attr);
+    const struct fuse_size *size = size_row(front, attr.ino);
+    if (size->ino == attr.ino && end < size->size &&
+        (attr.size <= end || fuse_tail_at_risk(front, attr.ino)))
+        size_set(front, (struct fuse_size){
+                            .ino = attr.ino, .size = end, .cut = true, .rights = size->rights});
+}
+
+bool fuse_may_be_longer(struct fuse_front *front, uint64_t ino, uint64_t end)
+{
+    const struct fuse_size *size = size_row(front, ino);
+    return size->ino == ino ? size->unseen || end < size->size
+                            : client_has_shrunk(front->client, ino);
+}
+
+void fuse_note_seen(struct fuse_front *front, uint64_t ino, uint64_t seen)
+{
+    struct fuse_size *size = size_row(front, ino);
+    if (size->ino == ino && seen <= size->size)
+        size->unseen = false;
+}
+
+uint64_t fuse_kernel_size(struct fuse_front *front, uint64_t ino)
+{
+    const struct fuse_size *size = size_row(front, ino);
+    return size->ino == ino ? size->size : 0;
+}
+
+/* May the kernel still drop an answer that made the file longer? */
+static bool is_under_way(const struct fuse_size *size)
+{
+    return size->grown_ns != 0 && env_now_ns() < size->grown_ns + ANSWER_LATE_NS;
+}
+
+/* ---- greater sizes --------------------------------------------------------------------------- */
+
+void fuse_note_open(struct fuse_front *front, const struct client_file *file, bool told)
+{
+    struct wire_attr attr;
+    client_file_attr(file, &attr);
+    struct fuse_size *size = size_row(front, attr.ino);
+    if (!client_file_only(file)) /* a write may be under way */
+        return;
+    if (size->ino == attr.ino || told)
+        client_growth_told(front->client, attr.ino, size->ino == attr.ino ? size->size : attr.size);
+    if (size->ino == attr.ino && size->missed && size->size > 0) {
+        size->missed = false;
+        fuse_send_size(front, attr.ino, size->size);
+    }
+}
+
+void fuse_push_size(struct fuse_front *front, uint64_t ino)
+{
+    const struct fuse_size *size = size_row(front, ino);
+    if (size->ino == ino && size->size > 0 && is_under_way(size))
+        fuse_send_size(front, ino, size->size);
+}
+
+/* may_shrink: if a cut comes while the pages go, its size is sent (G2). */
+static may_yield void bring_growth(struct fuse_request *request, const struct wire_attr *attr,
+                                   bool drops, bool may_shrink)
+{
+    struct fuse_front *front = request->front;
+    struct fuse_size *size = size_row(front, attr->ino);
+    const uint32_t lowered = size->lowered;
+    uint64_t end = attr->size;
+    if (drops)
+        fuse_clear_pages(request, attr->ino);
+    if (may_shrink && size->ino == attr->ino && size->lowered != lowered)
+        end = MIN(end, size->size);
+    if (end > 0)
+        fuse_send_size(front, attr->ino, end);
+    if (may_shrink && size->lowered != lowered)
+        return;
+    size->missed = size->missed && (size->ino != attr->ino || size->size > attr->size);
+    client_growth_told(front->client, attr->ino, attr->size);
+    fuse_note_end(front, attr->ino, attr->size);
+}
+
+void fuse_store_size(struct fuse_request *request, const struct wire_attr *attr, bool drops)
+{
+    bring_growth(request, attr, drops, false);
+}
+
+void fuse_await_growth(struct fuse_front *front, uint64_t ino)
+{
+    fuse_await_drops(front, ino);
+    fuse_await_stores(front, ino, 0);
+}
+
+/* Questions that come while the store is under way send one, too: they may be dropped as well.
+ * longer: than the kernel has heard. It would drop its pages for such an answer, and will not now.
+ * The one at the old end has zeroes behind it, so they go before the size comes.
+ * known: what it has heard is known. True: it was told. */
+static may_yield bool tell_growth(struct fuse_request *request, const struct wire_attr *attr,
+                                  bool longer, bool known)
+{
+    if (attr->size == 0 || !client_has_grown(request->front->client, attr->ino))
+        return false;
+    const bool guarded = fuse_tail_at_risk(request->front, attr->ino); /* T1 in tail.c */
+    bring_growth(request, attr, longer || (guarded && !known), true);
+    return true;
+}
+
+/* Files for direct I/O count also if they only read. */
+static bool is_written(struct fuse_front *front, uint64_t ino)
+{
+    return client_uses(front->client, ino, CLIENT_USE_WRITE) > 0 ||
+           client_uses(front->client, ino, CLIENT_USE_DIRECT) > 0;
+}
+
+/* A store makes the kernel drop the answer, and cannot make a file shorter. So it is sent only if
+ * the file has grown, or if the answer is surely dropped anyway. */
+bool fuse_tell_size(struct fuse_request *request, const struct wire_attr *attr)
+{
+    if (!S_ISREG(attr->mode))
+        return false;
+    const uint64_t forgot_ns = request->front->forgot_ns[hash_u64(attr->ino) % FUSE_NAMED];
+    struct fuse_size *size = size_row(request->front, attr->ino);
+    const bool known = size->ino == attr->ino, grown = known && attr->size > size->size;
+    const bool news = !known || grown || is_under_way(size);
+    const bool cut = fuse_is_cut(request->front, attr);
+    const bool overtaken = forgot_ns + ASKED_NS >= request->begun_ns;
+    const bool taken = !overtaken && !is_written(request->front, attr->ino) &&
+                       !client_has_grown(request->front->client, attr->ino);
+    const bool has_rights = taken || (known && size->rights == rights_of(attr));
+    size_set(request->front, (struct fuse_size){.ino = attr->ino,
+                                                .size = attr->size,
+                                                .grown_ns = news ? env_now_ns() : 0,
+                                                .rights = has_rights ? rights_of(attr) : 0,
+                                                .missed = grown || (known && size->missed),
+                                                .cut = cut});
+    const bool stored = tell_growth(request, attr, grown, known);
+    if (stored && known)
+        return true;
+    if (grown ? overtaken : !known && forgot_ns > request->begun_ns)
+        fuse_forget_pages(request, attr->ino, 0, 0); /* as if it had heard of the size */
+    return !taken;
+}
+
+/* ---- rights and smaller sizes ---------------------------------------------------------------- */
+
+/* 0: the kernel has taken the attributes that a visit has brought. Errors of fuse_visit_look. */
+static may_yield int visit_tells(struct fuse_front *front, uint64_t ino, bool locked,
+                                 uint64_t end_ns)
+{
+    for (;;) {
+        const uint64_t began_ns = env_now_ns();
+        const int result = fuse_visit_look(front, ino, locked, end_ns);
+        if (result < 0 || front->forgot_ns[hash_u64(ino) % FUSE_NAMED] < began_ns)
+            return result;
+    }
+}
+
+static bool lacks_rights(struct fuse_front *front, const struct wire_attr *attr)
+{
+    const struct fuse_size *size = size_row(front, attr->ino);
+    return size->ino != attr->ino || size->rights != rights_of(attr);
+}
+
+bool fuse_rights_at_risk(struct fuse_front *front, const struct wire_attr *attr)
+{
+    return is_written(front, attr->ino) && lacks_rights(front, attr);
+}
+
+void fuse_tell_rights(struct fuse_request *request, const struct wire_attr *attr)
+{
+    struct fuse_size *size = size_row(request->front, attr->ino);
+    if (!lacks_rights(request->front, attr))
+        return;
+    if (visit_tells(request->front, attr->ino, false, env_now_ns() + VISIT_NS) == 0 &&
+        size->ino == attr->ino)
+        size->rights = rights_of(attr);
+}
+
+bool fuse_is_cut(struct fuse_front *front, const struct wire_attr *attr)
+{
+    const struct fuse_size *size = size_row(front, attr->ino);
+    if (size->ino != attr->ino)
+        return client_has_shrunk(front->client, attr->ino);
+    return size->cut || attr->size < size->size;
+}
+
+void fuse_note_visit(struct fuse_front *front, const struct wire_attr *attr)
+{
+    struct fuse_size *size = size_row(front, attr->ino);
+    if (size->ino == attr->ino ? attr->size < size->size : fuse_is_cut(front, attr))
+        size_set(front, (struct fuse_size){.ino = attr->ino, .size = attr->size, .cut = true});
+}
+
+static may_yield void note_cut_brought(struct fuse_front *front, uint64_t ino)
+{
+    const struct fuse_size *size = size_row(front, ino);
+    if (size->ino != ino)
+        return;
+    client_size_told(front->client, ino, size->size);
+    size_set(front, (struct fuse_size){.ino = ino, .size = size->size, .rights = size->rights});
+}
+
+/* No write makes the kernel drop the visit's answer: the inode is locked. */
+int fuse_bring_cut(struct fuse_front *front, uint64_t ino)
+{
+    struct fuse_drop drop;
+    fuse_await_drops(front, ino);
+    fuse_drop_begins(front, &drop, ino);
+    drop.by_visit = true;
+    const uint64_t end_ns = env_now_ns() + VISIT_NS;
+    int result = fuse_visit_look(front, ino, true, end_ns);
+    if (result == 0)
+        result = visit_tells(front, ino, true, end_ns);
+    if (result == 0 || result == -EOPNOTSUPP) /* later questions would try in vain */
+        note_cut_brought(front, ino);
+    fuse_drop_ends(front, &drop);
+    return result == -EAGAIN ? 0 : result;
+}
+
+static bool lacks_cut(struct fuse_front *front, uint64_t ino)
+{
+    const struct fuse_size *size = size_row(front, ino);
+    return size->ino == ino && size->cut;
+}
+
+bool fuse_tell_cut(struct fuse_request *request)
+{
+    struct fuse_front *front = request->front;
+    const uint64_t ino = request->head.nodeid;
+    if (!lacks_cut(front, ino) || fuse_caller_lock(request, true) != FUSE_HAS_LOCK)
+        return false;
+    return fuse_bring_cut(front, ino) == 0 && lacks_cut(front, ino);
+}
