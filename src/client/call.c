@@ -191,11 +191,14 @@ static may_yield int call(struct client *client, struct map_ask *ask, enum call_
         ask->deadline_ns = client_deadline_ns(client, env_now_ns());
     ask->dropped = patience && kind != CALL_UNDROPPED ? &patience->dropped : NULL;
     const uint64_t replies = client->replies, began_ns = env_now_ns();
+    client->asking++;
     int result = ask_patiently(client, ask);
+    client->asking--;
     client->stats.calls += ask->attempts;
     client->stats.repeats += MAX(ask->attempts, 1u) - 1;
     if (ask->rpc.reply) {
         client->replies++;
+        client->replied_ns = env_now_ns();
         client->silent = false;
     }
     if (result == -ERR_TIMED_OUT && kind == CALL_OPTIONAL)
@@ -203,6 +206,16 @@ static may_yield int call(struct client *client, struct map_ask *ask, enum call_
     if (result == -ERR_TIMED_OUT)
         client_waited_in_vain(client, replies, began_ns);
     return result == -ERR_TIMED_OUT ? give_up(client, ask) : result;
+}
+
+bool client_is_asking(const struct client *client)
+{
+    return client->asking > 0;
+}
+
+uint64_t client_heard_ns(const struct client *client)
+{
+    return MAX(client->replied_ns, client->tier_ns);
 }
 
 int client_call(struct client *client, struct map_ask *ask)

@@ -331,6 +331,11 @@ bool client_is_silent(const struct client *client)
     return client->silent;
 }
 
+void client_fall_silent(struct client *client)
+{
+    client->silent = true;
+}
+
 uint64_t client_root(const struct client *client)
 {
     return client->root_ino;

@@ -107,7 +107,9 @@ struct client {
     uint64_t root_ino;
     struct wire_attr root; /* as last heard; ino 0: never */
     bool silent;           /* the root, or a program, has had no answer, and nobody has since */
-    uint64_t replies;      /* calls that were answered */
+    uint64_t replies;      /* calls that were answered, */
+    uint64_t replied_ns;   /* and when the last one was */
+    uint32_t asking;       /* calls that are under way */
     uint64_t map_ns;       /* when the newest map came */
     uint64_t map_version;  /* of that map */
     uint64_t tier_ns;      /* when a server last said that a call has to wait for the tier */

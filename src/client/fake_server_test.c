@@ -40,12 +40,12 @@ void fake_check(bool condition, const char *text, const char *file, int line)
 
 struct map_view *map_client_view(struct map_client *client)
 {
-    return &fake.view;
+    return fake.mapless ? NULL : &fake.view;
 }
 
 int map_client_wait_newer(struct map_client *client, uint64_t version, uint64_t deadline_ns)
 {
-    while (fake.header.version <= version) {
+    while (fake.mapless || fake.header.version <= version) {
         if (deadline_ns && env_now_ns() >= deadline_ns)
             return -ERR_TIMED_OUT;
         fiber_sleep(NS_PER_MS);

@@ -75,6 +75,7 @@ struct fake {
     struct map_group groups[3];
     uint32_t meta_slots[MAP_META_SLOTS];
     struct map_view view;
+    bool mapless; /* a new client has not got its first map yet */
 };
 
 extern struct fake fake;

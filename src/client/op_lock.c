@@ -218,6 +218,7 @@ static may_yield int wait_for(struct client_lock_wait *wait)
         int result = ask(locker, &wait->range, META_LOCK_WAITS);
         if (result != -EAGAIN)
             return result;
+        patience->until_ns = 0; /* a server has answered, so each LOCK has io_timeout again */
         if (gives_way(locker)) {
             result = ask(locker, &everything, 0);
             if (result < 0)

@@ -27,6 +27,12 @@ void client_patience_excuse(const struct client *client, uint64_t since_ns, uint
 void client_patience_drop(struct client *client, struct client_patience *patience);
 /* Has a call waited in vain, and no server has answered anything since it began? */
 bool client_is_silent(const struct client *client);
+/* It is so from now on, until a server answers. An earlier process has waited. */
+void client_fall_silent(struct client *client);
+/* Is a request to a server under way? */
+bool client_is_asking(const struct client *client);
+/* When a server last ended a request, or said that it waits for the tier; 0: never. */
+uint64_t client_heard_ns(const struct client *client);
 /* That of this fiber, or NULL. */
 struct client_patience *client_patience_now(void);
 /* Between these two, a fiber whose call was dropped waits as long as the options say. */

@@ -1,13 +1,15 @@
 # SPDX-License-Identifier: MIT
 """No program hangs on a mount whose servers are all gone: killed, stopped, or cut off.
 
-Every call ends within io_timeout, df and unmounts at once, and so does a program that is killed.
+Every call ends within io_timeout, also if daemons die meanwhile. df and unmounts end at once, and so
+does a program that is killed.
 When the servers are back, programs go on with the files that they had open.
 
 Runs in a network of its own, which it can cut.
 """
 import array
 import concurrent.futures
+import contextlib
 import errno
 import fcntl
 import mmap
@@ -19,6 +21,7 @@ import struct
 import subprocess
 import sys
 import tempfile
+import threading
 import time
 
 import cluster
@@ -373,14 +376,33 @@ def outage(demo, mount, how):
     held.go_on(how, memory_lost=how == "killed")
 
 
+@contextlib.contextmanager
+def daemons_dying(mount):
+    """Each daemon lives longer than a short life (cmd/keeper.c), and less than the second of df."""
+    def kill():
+        while not over.wait(0.9):
+            with contextlib.suppress(cluster.Failure):  # the next one is yet to come
+                os.kill(daemon := cluster.child(mount.pid), signal.SIGKILL)
+                killed.append(daemon)
+    over, killed, killer = threading.Event(), [], threading.Thread(target=kill)
+    killer.start()
+    try:
+        yield
+    finally:
+        over.set()
+        killer.join()
+    check(killed, "daemons were killed while calls waited")
+
+
 def test():
     network(True)
     demo = Cluster(mount=False, size="1G")
     demo.addresses = ",".join(node["addr"] for node in demo.status()["nodes"])
-    mounts = [Mount(demo, name) for name in ("used", "idle", "stopped", "open", "replaced")]
+    mounts = [Mount(demo, name) for name in ("used", "idle", "stopped", "open", "replaced", "dying")]
     try:
         for how in ("stopped", "cut off", "killed"):
             outage(demo, mounts[0], how)
+        programs = start(mounts[5].path, CALLS)
         file = open(os.path.join(mounts[3].path, "file"), "wb", buffering=0)
         file.write(os.urandom(MIB))
         df(mounts[4].path, "before its daemon dies")
@@ -395,6 +417,8 @@ def test():
                     pool.submit(mounts[4].end, "umount of the next daemon", ["umount"])]
         for end in ends:
             end.result()
+        with daemons_dying(mounts[5]):
+            all_end(programs, "daemons die")
     finally:
         network(True)
         for mount in mounts:

@@ -63,6 +63,7 @@
 #include "front/fuse/aside.h"
 #include "front/fuse/queues.h"
 #include "front/fuse/share.h"
+#include "front/fuse/silence.h"
 
 #define END_WAIT_NS       (2 * NS_PER_S)
 #define FULL_POLL_NS      (250 * NS_PER_MS)
@@ -305,15 +306,6 @@ static may_yield bool done_at_once(struct fuse_channel *channel, struct buf *buf
     return true;
 }
 
-/* What df asks for ends soon without servers (client/op_lookup.c). So it does not wait behind
- * requests that wait for them. */
-static bool is_of_df(const struct fuse_request *request)
-{
-    const uint32_t opcode = request->head.opcode;
-    return opcode == FUSE_STATFS || ((opcode == FUSE_GETATTR || opcode == FUSE_STATX) &&
-                                     request->head.nodeid == client_root(request->front->client));
-}
-
 /* own: holds the request, and is marked so. */
 static void request_begin(struct fuse_front *front, struct buf *own, bool again)
 {
@@ -334,13 +326,14 @@ static void request_begin(struct fuse_front *front, struct buf *own, bool again)
     list_push_back(place_of(front, request->head.unique), &request->link);
     front->background += fuse_may_be_background(request);
     client_patience_init(&request->patience);
+    fuse_silence_watch(front);
     if (row->interrupted)
         interrupt(request);
     if (waits(request)) {
         fiber_spawn("fuse-waiting", waiting_fiber, request);
         return;
     }
-    if (front->serving >= FUSE_SERVING_MAX && !is_of_df(request)) {
+    if (front->serving >= FUSE_SERVING_MAX && !fuse_is_of_df(request)) {
         list_push_back(&front->waiting, &request->waiting);
         return;
     }
@@ -482,6 +475,8 @@ void fuse_front_init(struct fuse_front *front, struct client *client,
     front->features.io_bytes = FUSE_IO_MAX;
     front->handles.keep = options->keep;
     front->threads = &options->keep->memory->threads;
+    front->waits = &options->keep->memory->waits;
+    fuse_silence_init(front);
     front->share = share_new(front);
     options->keep->front = front;
     client_pasts_keep(client, &options->keep->memory->pasts);

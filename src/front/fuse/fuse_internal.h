@@ -70,6 +70,14 @@ struct fuse_waited {
     uint64_t until_ns; /* and ended */
 };
 
+/* Who has waited in vain. The next daemon goes on with it (silence.c). */
+struct fuse_waits {
+    struct fuse_waited threads[FUSE_WAITED];
+    struct fuse_waited inodes[FUSE_WAITED];
+    struct fuse_waited background; /* W6 in patience.c */
+    struct fuse_waited silence;    /* of all servers; who is 0 */
+};
+
 /* The kernel may still have old pages of the inode (reopen.c). */
 struct fuse_reopened {
     uint64_t ino;
@@ -122,15 +130,15 @@ struct fuse_front {
     struct fuse_reopened reopened[FUSE_WAITED]; /* by inode */
     struct list latch_waiters;
     struct fiber_mutex append_turns[FUSE_WAITED]; /* by inode */
-    struct fuse_waited waited_threads[FUSE_WAITED];
-    struct fuse_waited waited_inodes[FUSE_WAITED];
-    struct fuse_waited waited_background; /* W6 in patience.c */
-    uint32_t background;                  /* requests that may be of that kind */
-    uint32_t lock_waits;                  /* requests that may wait for locks, */
-    uint32_t lock_waits_of[FUSE_WAITED];  /* and those of each user, by a hash */
-    struct fuse_inodes inodes;            /* that the kernel has, */
-    struct fuse_names files;              /* and all else */
-    struct list holds;                    /* files that LOOKUP holds open for an OPEN (again.c) */
+    struct fuse_waits *waits;                     /* in the kept memory */
+    struct timer silence_watch;                   /* silence.c */
+    uint64_t resumed_ns;                 /* when this daemon took over; 0: it is the first */
+    uint32_t background;                 /* requests that may be of that kind */
+    uint32_t lock_waits;                 /* requests that may wait for locks, */
+    uint32_t lock_waits_of[FUSE_WAITED]; /* and those of each user, by a hash */
+    struct fuse_inodes inodes;           /* that the kernel has, */
+    struct fuse_names files;             /* and all else */
+    struct list holds;                   /* files that LOOKUP holds open for an OPEN (again.c) */
     uint32_t hold_count;
     uint64_t slow_ns;              /* when the last slow request was answered (again.c) */
     struct list drops;             /* of pages (notify.c), */

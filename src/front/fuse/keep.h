@@ -21,7 +21,7 @@ enum {
     KEEP_CLOSED = 1024,   /* more than a client has to tell, unless a group is silent */
     KEEP_CRASHES_MAX = 3, /* then a request is answered with EIO */
     KEEP_WRITTEN = 4096,  /* above all errors */
-    KEEP_VERSION = 12,    /* of these structs: +1 with each change of a field */
+    KEEP_VERSION = 13,    /* of these structs: +1 with each change of a field */
 };
 
 enum keep_state {
@@ -39,6 +39,7 @@ struct keep_request {
     uint32_t interrupted;
     uint32_t answer; /* 1 + errno, or KEEP_WRITTEN + bytes, if it is nothing else; 0: not known */
     uint64_t begun_ns;
+    uint64_t since_ns; /* as in struct fuse_request; 0: no daemon has begun to serve it */
 };
 
 /* A handle of the kernel. */
@@ -64,6 +65,7 @@ struct keep_memory {
     struct fuse_rights root_rights; /* the root has no row among the inodes */
     uint32_t inodes_top;            /* no row beyond was ever used */
     struct fuse_threads threads;
+    struct fuse_waits waits;
     struct fuse_features features;
     struct client_kept client;
     struct kept_pasts pasts;

@@ -402,6 +402,154 @@ static void idle_runs(void **state)
     world_end();
 }
 
+/* ---- silent servers (silence.c) -------------------------------------------------------------- */
+
+#define TIMEOUT_NS (60 * NS_PER_S)
+#define LATE_NS    (400 * NS_PER_MS)
+
+static const struct fuse_mkdir_in new_dir = {.mode = 0755};
+static const struct part new_name = {"dir", 4};
+
+static void servers_pause(bool paused)
+{
+    sim_pause(fake.server[0], paused);
+    sim_pause(fake.server[1], paused);
+    fake.mapless = fake.mapless && paused;
+}
+
+/* The next daemon has no map until servers_pause(false). */
+static void replace(void)
+{
+    fake.mapless = true;
+    kill_daemon();
+}
+
+static bool is_answered_within(uint64_t time_ns)
+{
+    (void)sim_run_until(fake.sim, all_over, NULL, sim_now_ns(fake.sim) + time_ns);
+    return program->over;
+}
+
+/* Returns the file's handle. */
+static uint64_t start_without_servers(void)
+{
+    const uint64_t fh = start_with_file(1);
+    kernel.thread = 1u << 30; /* /proc has no such thread */
+    sim_run_for(fake.sim, 5 * NS_PER_S);
+    servers_pause(true);
+    return fh;
+}
+
+static bool make_dir(uint64_t within_ns)
+{
+    program->ino = CFS_ROOT_INO;
+    return call(FUSE_MKDIR, PART(new_dir), new_name, within_ns);
+}
+
+/* A request has just been made. It ends after io_timeout, though daemons live only for life_ns. */
+static void fails_in_time(uint64_t life_ns)
+{
+    const uint64_t end_ns = sim_now_ns(fake.sim) + TIMEOUT_NS;
+    while (!is_answered_within(life_ns) && sim_now_ns(fake.sim) < end_ns + LATE_NS)
+        replace();
+    assert_in_range(sim_now_ns(fake.sim), end_ns, end_ns + LATE_NS - 1);
+    assert_int_equal(kernel.error, -EIO);
+}
+
+static void time_counts_on(void **state)
+{
+    static const uint64_t lives_ms[] = {700, 25000, 59900};
+    for (uint32_t i = 0; i < 2 * ARRAY_COUNT(lives_ms); i++) {
+        const struct fuse_lk_in lock = {
+            .fh = start_without_servers(), .owner = 1, .lk = {0, 9, F_WRLCK, 1}};
+        assert_false(i % 2 ? call(FUSE_SETLKW, PART(lock), NONE, 0) : make_dir(0));
+        fails_in_time(lives_ms[i / 2] * NS_PER_MS);
+        world_end();
+    }
+}
+
+/* The kernel's next request for the same call comes while no daemon reads. Another daemon dies. */
+static void time_counts_for_follower(void **state)
+{
+    (void)start_without_servers();
+    assert_true(make_dir(TIMEOUT_NS + LATE_NS));
+    sim_pause(fake.client_node, true);
+    assert_false(make_dir(500 * NS_PER_MS));
+    replace();
+    assert_false(is_answered_within(SOON_NS));
+    memset(keep->memory->waits.threads, 0, sizeof keep->memory->waits.threads); /* displaced */
+    memset(keep->memory->waits.inodes, 0, sizeof keep->memory->waits.inodes);
+    replace();
+    assert_true(is_answered_within(LATE_NS));
+    assert_int_equal(kernel.error, -EIO);
+    world_end();
+}
+
+/* The daemon was stopped for too long. The next one needs seconds for its map, and more for the
+ * request. If it gets no map, the request ends. */
+static void stopped_daemon(void **state)
+{
+    for (uint32_t reached = 0; reached < 2; reached++) {
+        (void)start_without_servers();
+        assert_false(make_dir(10 * NS_PER_S));
+        sim_pause(fake.client_node, true);
+        sim_run_for(fake.sim, 2 * TIMEOUT_NS);
+        replace();
+        assert_false(is_answered_within(3500 * NS_PER_MS));
+        fake.mapless = !reached;
+        assert_int_equal(is_answered_within(TIMEOUT_NS / 2), !reached);
+        assert_true(reached || kernel.error == -EIO);
+        servers_pause(false);
+        assert_int_equal(await(), reached ? 0 : -EIO);
+        world_end();
+    }
+}
+
+/* Servers come back while the daemon is replaced, at the last moment of a request. */
+static void servers_return(void **state)
+{
+    (void)start_without_servers();
+    assert_false(make_dir(TIMEOUT_NS - SOON_NS));
+    replace();
+    assert_false(is_answered_within(200 * NS_PER_MS));
+    servers_pause(false);
+    assert_int_equal(await(), 0);
+    world_end();
+}
+
+static void writeback_waits_anew(void **state)
+{
+    static const uint8_t page[4096] = "stored";
+    const struct fuse_write_in in = {
+        .fh = start_without_servers(), .size = sizeof page, .write_flags = FUSE_WRITE_CACHE};
+    assert_false(call(FUSE_WRITE, PART(in), PART(page), TIMEOUT_NS - NS_PER_S));
+    replace();
+    assert_false(is_answered_within(TIMEOUT_NS - 10 * NS_PER_S));
+    servers_pause(false);
+    assert_int_equal(await(), 0);
+    sim_run_for(fake.sim, NS_PER_S);
+    assert_memory_equal(fake.data[program->ino], page, sizeof page);
+    world_end();
+}
+
+/* A program has waited for another one for long. Neither that time counts, nor a silence that has
+ * ended. */
+static void lock_wait_is_no_silence(void **state)
+{
+    const struct fuse_lk_in lock = {.fh = start_with_file(1), .owner = 1, .lk = {0, 9, F_WRLCK, 1}};
+    fake.locked = true;
+    assert_false(call(FUSE_SETLKW, PART(lock), NONE, 2 * TIMEOUT_NS));
+    servers_pause(true);
+    assert_false(is_answered_within(TIMEOUT_NS / 2));
+    servers_pause(false);
+    assert_false(is_answered_within(LATE_NS));
+    servers_pause(true);
+    replace();
+    assert_false(is_answered_within(TIMEOUT_NS - 5 * NS_PER_S));
+    assert_true(is_answered_within(5 * NS_PER_S + LATE_NS));
+    world_end();
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -418,6 +566,12 @@ int main(void)
         cmocka_unit_test(handle_is_not_wanted),
         cmocka_unit_test(open_stays),
         cmocka_unit_test(idle_runs),
+        cmocka_unit_test(time_counts_on),
+        cmocka_unit_test(time_counts_for_follower),
+        cmocka_unit_test(stopped_daemon),
+        cmocka_unit_test(servers_return),
+        cmocka_unit_test(writeback_waits_anew),
+        cmocka_unit_test(lock_wait_is_no_silence),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

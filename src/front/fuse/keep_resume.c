@@ -9,6 +9,8 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/plant.h"
+#include "front/fuse/patience.h"
+#include "front/fuse/silence.h"
 
 /* ---- files ------------------------------------------------------------------------------- */
 
@@ -96,6 +98,7 @@ static may_yield uint32_t requests_begin(struct fuse_front *front, enum keep_sta
 void fuse_keep_resume(struct fuse_front *front)
 {
     struct fuse_keep *keep = front->options.keep;
+    fuse_silence_resume(front);
     uint32_t files = files_restore(front);
     fiber_spawn("fuse-pages", pages_fiber, front);
     closed_tell(front);
@@ -150,7 +153,9 @@ static may_yield bool opened_before(struct fuse_request *request)
         return false;
     out.open.open_flags = kept->open_flags;
     struct client_file *file = fuse_handle_find(&front->handles, out.open.fh);
+    fuse_patience_begin(request);
     int result = client_file_ready(file);
+    fuse_patience_end(request);
     if (result < 0) {
         (void)fuse_reply_error(request, result); /* fuse_keep_end closes the file */
         return true;

@@ -29,7 +29,9 @@
  *     anew, because their bytes would be lost.
  *
  * Limits. Tables of fixed size: who is displaced waits anew. Signals of programs that the mount's
- * process cannot see (another world of process numbers) are looked at as harmless ones. */
+ * process cannot see (another world of process numbers) are looked at as harmless ones.
+ *
+ * Not here. Requests that began to wait under an earlier daemon (silence.c). */
 #include "front/fuse/patience.h"
 
 #include <fcntl.h>
@@ -44,12 +46,15 @@
 #include "base/hash.h"
 #include "base/plant.h"
 #include "front/fuse/aside.h"
+#include "front/fuse/keep.h"
+#include "front/fuse/silence.h"
+#include "map/map.h"
 
 #define AFTER_NS  (200 * NS_PER_MS)
 #define LEAST_NS  (50 * NS_PER_MS)
 #define ASLEEP_NS (10 * NS_PER_MS) /* on a busy machine; all pauses are twice that */
 
-enum { KERNEL = 1 };             /* who has waited, in fuse_front.waited_background */
+enum { KERNEL = 1 };             /* who has waited, in fuse_waits.background */
 enum { EXIT_BY_SIGNAL = 0x400 }; /* PF_SIGNALED of the kernel, shown since Linux 2.6 */
 
 /* ---- time ------------------------------------------------------------------------------------ */
@@ -74,23 +79,45 @@ bool fuse_may_be_background(const struct fuse_request *request)
            opcode == FUSE_RELEASEDIR;
 }
 
+bool fuse_is_of_df(const struct fuse_request *request)
+{
+    const uint32_t opcode = request->head.opcode;
+    return opcode == FUSE_STATFS || ((opcode == FUSE_GETATTR || opcode == FUSE_STATX) &&
+                                     request->head.nodeid == client_root(request->front->client));
+}
+
+/* When did the first of the requests come with which this one has waited? */
+static uint64_t first_ns(const struct fuse_request *request)
+{
+    struct client *client = request->front->client;
+    struct fuse_waits *waits = request->front->waits;
+    const uint64_t thread = request->head.pid, inode = request->head.nodeid;
+    const uint64_t from_ns = request->begun_ns;
+    const uint64_t own_ns = MIN(since_ns(row_of(waits->threads, thread), thread, from_ns),
+                                since_ns(row_of(waits->inodes, inode), inode, from_ns));
+    if (fuse_may_be_background(request) && request->head.opcode != FUSE_WRITE &&
+        (client_is_silent(client) || !map_client_view(client_map(client)))) /* W6 */
+        return MIN(own_ns, since_ns(&waits->background, KERNEL, from_ns));
+    return own_ns;
+}
+
 void fuse_patience_begin(struct fuse_request *request)
 {
     struct fuse_front *front = request->front;
-    const struct fuse_row *row = fuse_row(request->head.opcode);
     const struct client_options *options = client_options_of(front->client);
-    uint64_t thread = request->head.pid, inode = request->head.nodeid;
-    uint64_t from_ns = request->again ? env_now_ns() : request->begun_ns; /* a new daemon */
-    request->since_ns = MIN(since_ns(row_of(front->waited_threads, thread), thread, from_ns),
-                            since_ns(row_of(front->waited_inodes, inode), inode, from_ns));
-    if (fuse_may_be_background(request) && request->head.opcode != FUSE_WRITE &&
-        client_is_silent(front->client)) /* W6 */
-        request->since_ns =
-            MIN(request->since_ns, since_ns(&front->waited_background, KERNEL, from_ns));
-    bool waits = row && row->kind == FUSE_WAITS; /* for a program, perhaps for hours */
+    struct keep_request *kept = request->answer ? fuse_keep_row(request->buf) : NULL;
+    request->since_ns = kept && kept->since_ns ? kept->since_ns : first_ns(request);
+    if (kept)
+        kept->since_ns = request->since_ns;
+    if (fuse_is_of_df(request))
+        fuse_silence_before_df(front);
+    const bool is_earlier = request->since_ns < front->resumed_ns && !options->hard;
+    const uint64_t from_ns = is_earlier ? fuse_silence_await(request) : request->since_ns;
+    /* For a program, perhaps for hours. But not if its time for servers is over already. */
+    const bool waits =
+        fuse_row(request->head.opcode)->kind == FUSE_WAITS && from_ns >= front->resumed_ns;
     if (!waits && !options->hard)
-        request->patience.until_ns =
-            MAX(request->since_ns + options->io_timeout_ns, env_now_ns() + LEAST_NS);
+        request->patience.until_ns = MAX(from_ns + options->io_timeout_ns, env_now_ns() + LEAST_NS);
     client_patience_use(&request->patience);
 }
 
@@ -120,11 +147,11 @@ void fuse_patience_end(struct fuse_request *request)
     if (!request->patience.in_vain)
         return;
     uint64_t thread = request->head.pid, inode = request->head.nodeid, now_ns = env_now_ns();
-    *row_of(front->waited_threads, thread) =
+    *row_of(front->waits->threads, thread) =
         (struct fuse_waited){thread, request->since_ns, now_ns};
-    *row_of(front->waited_inodes, inode) = (struct fuse_waited){inode, request->since_ns, now_ns};
+    *row_of(front->waits->inodes, inode) = (struct fuse_waited){inode, request->since_ns, now_ns};
     if (fuse_may_be_background(request) && front->background >= FUSE_BACKGROUND_MAX)
-        front->waited_background = (struct fuse_waited){KERNEL, request->since_ns, now_ns};
+        front->waits->background = (struct fuse_waited){KERNEL, request->since_ns, now_ns};
 }
 
 void fuse_patience_ends(struct fuse_request *request)

@@ -5,10 +5,12 @@
 #include "front/fuse/fuse_internal.h"
 
 /* Around the work on a request, in its fiber. */
-void fuse_patience_begin(struct fuse_request *request);
+may_yield void fuse_patience_begin(struct fuse_request *request);
 may_yield void fuse_patience_end(struct fuse_request *request);
 /* May the kernel count it among its FUSE_BACKGROUND_MAX? */
 bool fuse_may_be_background(const struct fuse_request *request);
+/* Does df ask for it? That ends soon without servers (client/op_lookup.c). */
+bool fuse_is_of_df(const struct fuse_request *request);
 /* The request does not wait much longer. */
 void fuse_patience_ends(struct fuse_request *request);
 /* What the signals of the calling thread say. */
