@@ -133,8 +133,8 @@ def places(path, me, over):
     return longest
 
 
-def entitled(place, _number, over):
-    """Each rename is refused once, and then made by a capability (N5 in front/fuse/owner.c)."""
+def become_entitled(place):
+    """User 3, with CAP_CHOWN and CAP_FOWNER, in a new sticky directory."""
     libc, header = ctypes.CDLL(None), struct.pack("Ii", 0x20080522, 0)
     keep_caps, chown_and_fowner = 8, 1 << 0 | 1 << 3
     os.mkdir(place)
@@ -143,12 +143,31 @@ def entitled(place, _number, over):
     libc.prctl(keep_caps, 1, 0, 0, 0)
     os.setuid(3)
     check(libc.capset(header, struct.pack("6I", chown_and_fowner, chown_and_fowner, 0, 0, 0, 0)) == 0, "capset")
+
+
+def entitled(place, _number, over):
+    """Each rename is refused once, and then made by a capability (N5 in front/fuse/owner.c)."""
+    become_entitled(place)
     number = 0
     while not over.is_set():
         number += 1
         os.mknod("new")
         os.chown("new", 1 + number % 2, -1)
         os.rename("new", "old")
+    return number
+
+
+def entitled_owner(place, _number, over):
+    """The same for a new ACL, and for a chown after which the caller needs no capability."""
+    become_entitled(place)
+    os.mknod("file")
+    number = 0
+    while not over.is_set():
+        number += 1
+        entries = (1, 6, 0), (2, 4, 100 + number), (4, 4, 0), (16, 4, 0), (32, 0, 0)
+        os.chown("file", 1, -1)
+        os.setxattr("file", "system.posix_acl_access", struct.pack("I", 2) + b"".join(struct.pack("HHI", *e) for e in entries))
+        os.chown("file", 3, -1)
     return number
 
 
@@ -488,6 +507,8 @@ def test():
     with demo.second_mount("nodelegate", name="plain") as plain:
         counts = kill_while([demo.keeper_pid("plain")], entitled, [f"{plain}/sticky{i}" for i in range(8)], 1, seconds=4)
         note(f"{sum(counts)} renames by a capability")
+        counts = kill_while([demo.keeper_pid("plain")], entitled_owner, [f"{plain}/owned{i}" for i in range(8)], 1, seconds=3)
+        note(f"{sum(counts)} ACLs and new owners by a capability")
 
     before = replaced(keeper)
     begin = time.monotonic()

@@ -17,6 +17,7 @@ import threading
 import time
 
 import cluster
+import forks
 from calls import CAN_READ_ALL
 from cluster import CLAUDEFS, Cluster, as_user, check, note, read_text, run, wait_for
 
@@ -377,6 +378,92 @@ def former_owners(a, b):
     check(not wrong, f"these went by the former owner: {wrong}")
 
 
+def await_standstill(pids):
+    """None of these programs has run between two looks."""
+    def stand():
+        looks.append([line for pid in pids for line in read_text(f"/proc/{pid}/status").splitlines() if "ctxt_switches" in line])
+        return looks[-2] == looks[-1]
+    looks = [None]
+    wait_for(stand, 30, "programs to wait for the mount", step=0.1)
+
+
+def die_unanswered(demo, keeper, go, pids, then):
+    """Let programs make their calls. Their daemon stops before it hears the answers, and is killed after then().
+    The first mount has leases, so servers hold the changes back while it stands still. False: a call has ended sooner."""
+    daemon = cluster.child(keeper)
+    try:
+        with forks.stopped(demo.mount_pid()):
+            os.write(go, bytes(len(pids)))
+            await_standstill(pids)
+            os.kill(daemon, signal.SIGSTOP)
+            wait_for(lambda: forks.state(daemon) == "T", 30, "the daemon to stop", step=0.001)
+        return all(forks.state(pid) in "DS" for pid in pids) and then()
+    finally:
+        os.kill(daemon, signal.SIGKILL)
+
+
+def judged_once(demo, options):
+    """Servers make a change, another mount takes the caller's right away, and the daemon dies. The next daemon must
+    neither refuse the call nor make the change again (N5 in front/fuse/owner.c)."""
+    def begin(name, enter, call):
+        def work():
+            os.chdir(f"{dying}/{os.path.basename(top)}/{name}")
+            os.stat("file")
+            enter()
+            os.write(said[1], b".")
+            os.read(go[0], 1)
+            os.write(said[1], f"{name}: {error_of(call)}\n".encode())
+        pid = forks.start(work)
+        os.read(said[0], 1)
+        return pid
+
+    def states():
+        found = {name: os.stat(f"{top}/{name}/file") for name in scenes}
+        return {name: (status.st_mode, status.st_uid, status.st_gid, status.st_nlink, status.st_ctime_ns) for name, status in found.items()}
+
+    def take_away():
+        try:
+            wait_for(lambda: all(state != known[name] for name, state in states().items()), 2, "the changes")
+        except cluster.Failure:
+            return False
+        for name in scenes:
+            os.chown(f"{top}/{name}/file", 0, 0)
+            os.chmod(f"{top}/{name}/file", 0o4755)
+        known.update(states())
+        return True
+    user = lambda: become(STRANGER)
+    scenes = {  # who calls, the file's group and mode, the call
+        "link": (user, STRANGER, 0o644, lambda: os.link("file", "link")),
+        "chown": (lambda: become(STRANGER, [], CAP_CHOWN), STRANGER, 0o4755, lambda: os.chown("file", MEMBER, -1)),
+        "chgrp": (user, TEAM, 0o644, lambda: os.chown("file", -1, TEAM)),  # an outsider may name the group that it has
+        "touch": (user, STRANGER, 0o644, lambda: os.utime("file"))}
+    if subprocess.run(["unshare", "--user", "true"], user=STRANGER, check=False).returncode == 0:
+        scenes["setcap"] = (become_root_within, STRANGER, 0o755, lambda: os.setxattr("file", "security.capability", CAN_READ_ALL))
+    go, said = os.pipe(), os.pipe()
+    with demo.second_mount(options, name="dying") as dying:
+        for _ in range(3):  # on a busy machine, the daemon may stop too early or too late
+            top = tempfile.mkdtemp(prefix="judged-", dir=demo.mnt)
+            for name, (_, group, mode, _) in scenes.items():
+                os.mkdir(f"{top}/{name}")
+                os.chown(f"{top}/{name}", STRANGER, STRANGER)
+                os.mknod(f"{top}/{name}/file")
+                os.chown(f"{top}/{name}/file", STRANGER, group)
+                os.chmod(f"{top}/{name}/file", mode)
+            pids = [begin(name, enter, call) for name, (enter, _, _, call) in scenes.items()]
+            known = states()
+            was_unanswered = die_unanswered(demo, demo.keeper_pid("dying"), go[1], pids, take_away)
+            for pid in pids:
+                forks.end(pid, "a caller")
+            wrong = [line for line in os.read(said[0], 4096).decode().splitlines() if not line.endswith(": ok")]
+            check(not wrong, f"{options}: the next daemon has refused {wrong}")
+            if was_unanswered:
+                break
+    for fd in (*go, *said):
+        os.close(fd)
+    check(was_unanswered, f"{options}: the daemon died between the changes and their answers")
+    check(states() == known, f"{options}: the next daemon has made a change again: {known} became {states()}")
+
+
 def beside(work, rounds):
     """How many of root's rounds went wrong, while a user did his work again and again."""
     def again():
@@ -658,12 +745,14 @@ def test():
         disarming(demo.mnt, other)
         entitled(demo.mnt, other)
         overlaid(demo)
+        judged_once(demo, "nodelegate")
         if cluster.kernel_is_from(6, 15):
             with demo.second_mount("idmap", name="idmap") as unnamed:  # its kernel does not say who calls
                 os.mkdir(f"{unnamed}/idmap", 0o755)
                 former_owners(f"{unnamed}/idmap", f"{other}/idmap")
                 sticky(f"{unnamed}/idmap", f"{other}/idmap")
                 entitled(f"{unnamed}/idmap", f"{other}/idmap", names_callers=False)
+            judged_once(demo, "idmap,nodelegate")
         shared_writes(demo.mnt, other)
         replaced(demo.mnt, other)
         without_kernel(demo, demo.mnt)
