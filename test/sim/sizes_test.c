@@ -18,7 +18,7 @@
 #include "cluster.h"
 #include "kernel.h"
 
-enum { SEEDS = 4, NODES = 3, MOUNTS = 3, PROGRAMS = 3 * MOUNTS, FILES = 29, REOPEN_ONE_IN = 20 };
+enum { SEEDS = 4, NODES = 3, MOUNTS = 3, PROGRAMS = 3 * MOUNTS, FILES = 29 };
 enum { CELLS = KERNEL_PAGES * KERNEL_PAGE_BYTES / CELL_BYTES, NEAR = 4, CUTS = 8, NONE = CELLS };
 enum { NO_PROCESS = 1 << 30 };    /* numbers of threads: the daemon finds none of them in /proc */
 enum { ADDERS = 4 };              /* scenes: by either call, with the write lease and without */
@@ -40,12 +40,13 @@ struct file {
     uint64_t ino;
     struct cell cells[CELLS];
     uint32_t next;
-    uint32_t reach;      /* no call that has begun makes it longer */
-    bool truncates;      /* nobody may go further meanwhile: it would be cut off */
-    bool adds;           /* programs call ftruncate and fallocate */
-    uint32_t cuts;       /* that programs may still make */
-    uint32_t gaps;       /* calls that have begun to make it longer, or a hole */
-    uint32_t fallocates; /* under way. One may add again what a cut has taken. */
+    uint32_t reach;          /* no call that has begun makes it longer */
+    bool truncates;          /* nobody may go further meanwhile: it would be cut off */
+    bool adds;               /* programs call ftruncate and fallocate */
+    uint32_t cuts;           /* that programs may still make */
+    uint32_t calls_per_open; /* on average */
+    uint32_t gaps;           /* calls that have begun to make it longer, or a hole */
+    uint32_t fallocates;     /* under way. One may add again what a cut has taken. */
 };
 
 struct program {
@@ -240,7 +241,7 @@ static void program_fiber(void *arg)
         CHECK(kernel_open(run->kernels[program->mount], run->file.ino, program->flags,
                           &program->file));
         const uint64_t think_ns = 200 * NS_PER_US << below(run, 8);
-        while (!run->failed && run->file.next < CELLS && below(run, REOPEN_ONE_IN) > 0) {
+        while (!run->failed && run->file.next < CELLS && below(run, run->file.calls_per_open) > 0) {
             const uint64_t began_ns = env_now_ns();
             call(program);
             run->longest_ns = MAX(run->longest_ns, env_now_ns() - began_ns);
@@ -363,7 +364,8 @@ static void make_fiber(void *arg)
     const char name = (char)('a' + run->files++);
     const struct client_place place = {CFS_ROOT_INO, slice_of(&name, 1)};
     run->file = (struct file){.adds = run->files <= SCENES || run->files % 3 != 0,
-                              .cuts = run->files % 5 < 2 ? CUTS : 0};
+                              .cuts = run->files % 5 < 2 ? CUTS << below(run, 3) : 0,
+                              .calls_per_open = below(run, 3) ? 20 : 3};
     CHECK(kernel_make(run->kernels[program->mount], &place, S_IFREG | 0644, &run->file.ino));
     program->done = true;
 }

@@ -548,6 +548,17 @@ static void growth_body(void)
     CHECK(kernel_ask_in_vain(FUSE_GETATTR_FH) == 8002);
 }
 
+/* G4. The file grows while a visit brings new rights. */
+static void rights_body(void)
+{
+    seeks_begin(O_RDONLY);
+    other_mount_resizes(9500);
+    fake.inodes[test.ino].mode = S_IFREG | 0600;
+    test.in_look = file_grows_again;
+    const uint64_t size = kernel_ask_in_vain(0);
+    CHECK(test.in_look == NULL && size == 9500 && size == fuse_kernel_size(&test.front, test.ino));
+}
+
 /* The store arrives when the last visit has its answer. */
 static void late_store_body(void)
 {
@@ -609,8 +620,8 @@ static void reopens(void **state)
 
 static void seeks(void **state)
 {
-    void (*const bodies[])(void) = {no_row_body, old_answer_body, growth_body, late_store_body,
-                                    late_writeback_body};
+    void (*const bodies[])(void) = {no_row_body,     old_answer_body,     growth_body,
+                                    late_store_body, late_writeback_body, rights_body};
     for (uint32_t i = 0; i < ARRAY_COUNT(bodies); i++)
         fake_play(23, bodies[i]);
 }

@@ -29,6 +29,7 @@
  * G2. No question sends a store from before a cut that the row has. Other verbs may: they have the
  *     inode's lock, and the kernel gets their size from their answer anyway.
  * G3. An open for reading and writing waits for growth that is under way.
+ * G4. A visit brings no size beyond the row's. A later cut to a size in between would be missed.
  *
  * Crash. The next daemon has no rows of sizes, and other files may displace a row. The client then
  * says whether an open file may have been cut (K7 in client/known.c).
@@ -315,9 +316,11 @@ bool fuse_is_cut(struct fuse_front *front, const struct wire_attr *attr)
     return size->cut || attr->size < size->size;
 }
 
-void fuse_note_visit(struct fuse_front *front, const struct wire_attr *attr)
+void fuse_note_visit(struct fuse_front *front, struct wire_attr *attr)
 {
     struct fuse_size *size = size_row(front, attr->ino);
+    if (size->ino == attr->ino)
+        attr->size = MIN(attr->size, size->size); /* G4 */
     if (size->ino == attr->ino ? attr->size < size->size : fuse_is_cut(front, attr))
         size_set(front, (struct fuse_size){.ino = attr->ino, .size = attr->size, .cut = true});
 }

@@ -55,8 +55,8 @@ bool fuse_is_cut(struct fuse_front *front, const struct wire_attr *attr);
 /* While the inode is locked, a visit tells the kernel the size. Answers about the inode wait for
  * it. 0; -ERR_TIMED_OUT after a second; -EOPNOTSUPP: no visit is possible. */
 may_yield int fuse_bring_cut(struct fuse_front *front, uint64_t ino);
-/* A visit is answered with these. */
-may_yield void fuse_note_visit(struct fuse_front *front, const struct wire_attr *attr);
+/* A visit is to be answered with these. Their size may be lowered. */
+may_yield void fuse_note_visit(struct fuse_front *front, struct wire_attr *attr);
 /* The file was opened. told: the kernel was given its present attributes. */
 may_yield void fuse_note_open(struct fuse_front *front, const struct client_file *file, bool told);
 

@@ -362,8 +362,7 @@ static may_yield int look_up_dir(struct fuse_request *request, struct fuse_visit
 }
 
 /* tells: else the kernel is to drop the attributes. */
-static may_yield int reply_file(struct fuse_request *request, const struct wire_attr *attr,
-                                bool tells)
+static may_yield int reply_file(struct fuse_request *request, struct wire_attr *attr, bool tells)
 {
     struct fuse_entry_out entry = {.nodeid = attr->ino}; /* valid for no time (V1) */
     if (tells)
