@@ -21,7 +21,7 @@
 /* by_file: Linux names the open file if it wants the size for itself (a read, lseek), not for
  * stat(2). It drops the file's pages if it sees a new time. Those that it has written through are
  * right. */
-static may_yield int ask_attr(struct fuse_request *request, bool by_file,
+static may_yield int ask_once(struct fuse_request *request, bool by_file,
                               struct wire_attr *ret_attr)
 {
     struct client *client = request->front->client;
@@ -33,10 +33,27 @@ static may_yield int ask_attr(struct fuse_request *request, bool by_file,
     return result;
 }
 
+/* Returns when no pages are being dropped. A cut may have come meanwhile (G2 in sizes.c). */
+static may_yield int ask_attr(struct fuse_request *request, bool by_file,
+                              struct wire_attr *ret_attr)
+{
+    enum { ASK_TRIES = 4 }; /* another mount may cut for ever */
+    struct fuse_front *front = request->front;
+    for (uint32_t tries = 1;; tries++) {
+        const uint32_t cuts = fuse_size_cuts(front, request->head.nodeid);
+        const int result = ask_once(request, by_file, ret_attr);
+        if (result < 0)
+            return result;
+        fuse_await_drops(front, ret_attr->ino);
+        if (tries == ASK_TRIES || fuse_size_cuts(front, request->head.nodeid) == cuts ||
+            ret_attr->size <= fuse_kernel_size(front, ret_attr->ino))
+            return 0;
+    }
+}
+
 static may_yield void tell_attr(struct fuse_request *request, bool by_file,
                                 const struct wire_attr *attr)
 {
-    fuse_await_drops(request->front, attr->ino);
     if (fuse_is_losing_name(request, attr))
         fuse_forget_attr(request, attr->ino);
     if (S_ISDIR(attr->mode))
@@ -68,7 +85,6 @@ static may_yield int tell_guarded(struct fuse_request *request, bool by_file, bo
             break;
         if (grows) {
             has_grown = true;
-            fuse_await_drops(request->front, ret_attr->ino);
             (void)fuse_tell_size(request, ret_attr); /* tell_attr sees to the rights */
         }
     }
@@ -83,7 +99,6 @@ static may_yield int get_attr_for_link(struct fuse_request *request, struct wire
     const int result = ask_attr(request, false, ret_attr);
     if (result < 0)
         return result;
-    fuse_await_drops(request->front, ret_attr->ino);
     if (fuse_tail_withholds(request->front, ret_attr))
         fuse_forget_attr(request, ret_attr->ino); /* so the kernel drops the answer */
     else
@@ -118,7 +133,6 @@ static may_yield int get_attr(struct fuse_request *request, bool by_file,
     if (result < 0)
         return result;
     struct fuse_front *front = request->front;
-    fuse_await_drops(front, ret_attr->ino); /* a writer may come meanwhile, and need the guard */
     const bool new_rights = !by_file && fuse_rights_at_risk(front, ret_attr);
     if (new_rights || fuse_tail_shrinks(front, ret_attr) ||
         (fuse_tail_at_risk(front, ret_attr->ino) && fuse_tail_grows(front, ret_attr)))

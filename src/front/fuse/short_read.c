@@ -37,10 +37,12 @@
 #define PAUSE_MIN_NS (50 * NS_PER_US)
 #define PAUSE_MAX_NS (10 * NS_PER_MS)
 
-/* E3. A call that has the lock may be the truncation. The kernel then gets the size from that. */
+/* E3. A call that has the lock may be the truncation. The kernel then gets the size from that.
+ * A visit that has it may serve a question, whose drop waits for our page. */
 static may_yield bool keeps_writers_out(struct fuse_front *front, uint64_t ino,
                                         struct fuse_short *state)
 {
+    state->lock = state->lock ? state->lock : fuse_visit_share(front, ino);
     return state->lock || !fuse_tail_has_writers(front, ino) ||
            fuse_visit_lock(front, ino, env_now_ns() + state->pause_ns, &state->lock) == 0;
 }

@@ -161,6 +161,12 @@ uint64_t fuse_kernel_size(struct fuse_front *front, uint64_t ino)
     return size->ino == ino ? size->size : 0;
 }
 
+uint32_t fuse_size_cuts(struct fuse_front *front, uint64_t ino)
+{
+    const struct fuse_size *size = size_row(front, ino);
+    return size->ino == ino ? size->lowered : 0;
+}
+
 /* May the kernel still drop an answer that made the file longer? */
 static bool is_under_way(const struct fuse_size *size)
 {

@@ -197,6 +197,16 @@ int fuse_visit_lock(struct fuse_front *front, uint64_t ino, uint64_t deadline_ns
     return result;
 }
 
+struct fuse_visit *fuse_visit_share(struct fuse_front *front, uint64_t ino)
+{
+    struct fuse_visit *holder = holder_of(front, ino);
+    if (holder) {
+        holder->refs++;
+        holder->users++;
+    }
+    return holder;
+}
+
 void fuse_visit_unlock(struct fuse_visit *visit)
 {
     assert(visit->arrived && visit->users > 0);

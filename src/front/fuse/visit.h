@@ -17,6 +17,8 @@ struct fuse_visit;
  * -EOPNOTSUPP: the notifier does not get to the file. */
 may_yield must_check int fuse_visit_lock(struct fuse_front *front, uint64_t ino,
                                          uint64_t deadline_ns, struct fuse_visit **ret_visit);
+/* The visit that has the lock now, for one more user. NULL: none has. */
+struct fuse_visit *fuse_visit_share(struct fuse_front *front, uint64_t ino);
 may_yield void fuse_visit_unlock(struct fuse_visit *visit);
 /* Have the notifier look the file up, so that the kernel is given its attributes. may_cut: the
  * inode is locked, so the size may be smaller. -EAGAIN: the size was one that it may not bring
