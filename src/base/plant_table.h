@@ -352,6 +352,7 @@ X(FUSE_TAIL_UNMENDED, "sizes", 4, "a page that a write has zeroed by an old size
 X(FUSE_ADDED_UNTOLD, "sizes", 4, "the kernel zeroes what a call adds, without a lease")
 X(FUSE_CUT_UNGUARDED, "sizes", 2, "who learns of a cut zeroes what a writer has copied")
 X(FUSE_STORE_OVERTAKES, "sizes", 4, "a late store of a size undoes a cut")
+X(FUSE_GROWTH_UNSHOWN, "sizes", 4, "an answer shows a growth before the kernel has the size")
 X(FUSE_SHORT_READ_EARLY, "sizes", 4, "a read beside a cut gets zeroes up to the old size")
 X(FUSE_HOLE_UNMENDED, "sizes", 4, "a store beside a new hole brings its old bytes back")
 X(FUSE_CALL_UNAWAITED, "sizes", 4, "the write lease goes before the kernel has zeroed")

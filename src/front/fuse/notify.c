@@ -87,6 +87,7 @@ void fuse_notice_put(struct fuse_notice *notice)
 static void size_arrived(void *arg)
 {
     struct fuse_notice *notice = arg;
+    notice->taken = true;
     list_remove(&notice->link);
     waitq_wake_all(&notice->wait);
 }
@@ -99,9 +100,10 @@ static may_yield void notice_fiber(void *arg)
                              ? device->store(device, notice->parts, 3, size_arrived, notice)
                              : device->notify(device, notice->parts, 3);
     note_failure(notice->ino, sent);
-    notice->taken = sent >= 0;
+    notice->taken = sent >= 0 || sent == -EFAULT;
     notice->done = true;
-    size_arrived(notice);
+    list_remove(&notice->link);
+    waitq_wake_all(&notice->wait);
     fuse_notice_put(notice);
 }
 
@@ -135,13 +137,11 @@ bool fuse_notice_await(struct fuse_notice *notice, uint64_t deadline_ns)
 
 /* ---- stores of a size ------------------------------------------------------------------------ */
 
-/* Puts the notice. */
 static may_yield void await_size(struct fuse_notice *store)
 {
     while (!list_empty(&store->link) && waitq_wait(&store->wait, store->until_ns) == 0)
         continue;
     list_remove(&store->link);
-    fuse_notice_put(store);
 }
 
 static struct fuse_notice *store_beyond(struct fuse_front *front, uint64_t ino, uint64_t size)
@@ -157,8 +157,10 @@ static struct fuse_notice *store_beyond(struct fuse_front *front, uint64_t ino, 
 void fuse_await_stores(struct fuse_front *front, uint64_t ino, uint64_t size)
 {
     struct fuse_notice *store;
-    while (!PLANT(FUSE_STORE_OVERTAKES) && (store = store_beyond(front, ino, size)) != NULL)
+    while (!PLANT(FUSE_STORE_OVERTAKES) && (store = store_beyond(front, ino, size)) != NULL) {
         await_size(fuse_notice_get(store));
+        fuse_notice_put(store);
+    }
 }
 
 /* The kernel takes the file to have so many bytes at least. If it did so before, nothing changes,
@@ -176,9 +178,13 @@ static struct fuse_notice *send_size(struct fuse_front *front, uint64_t ino, uin
     return notice;
 }
 
-void fuse_send_size(struct fuse_front *front, uint64_t ino, uint64_t size)
+bool fuse_send_size(struct fuse_front *front, uint64_t ino, uint64_t size)
 {
-    await_size(send_size(front, ino, size));
+    struct fuse_notice *store = send_size(front, ino, size);
+    await_size(store);
+    const bool taken = store->taken;
+    fuse_notice_put(store);
+    return taken;
 }
 
 /* ---- attributes and pages -------------------------------------------------------------------- */
@@ -245,6 +251,7 @@ void fuse_clear_pages(struct fuse_request *request, uint64_t ino)
 {
     struct fuse_drop drop;
     fuse_drop_begins(request->front, &drop, ino);
+    drop.clears = true;
     (void)invalidate(request->front, request->device, ino, 0, 0);
     fuse_drop_ends(request->front, &drop);
 }
@@ -312,7 +319,7 @@ bool fuse_has_zeroes(struct fuse_request *request, uint64_t offset, uint32_t byt
 bool fuse_await_page(struct fuse_request *request, uint64_t offset, uint64_t wait_ns)
 {
     struct fuse_notice *store = send_size(request->front, request->head.nodeid, offset + 1);
-    await_size(fuse_notice_get(store));
+    await_size(store);
     const bool is_free = fuse_notice_await(store, env_now_ns() + wait_ns);
     fuse_notice_put(store);
     return is_free;
@@ -401,6 +408,16 @@ static bool is_dropping(const struct fuse_front *front, uint64_t ino, bool but_v
     const struct fuse_drop *drop;
     list_for_each (drop, &front->drops, link) {
         if (drop->ino == ino && !(but_visits && drop->by_visit))
+            return true;
+    }
+    return false;
+}
+
+bool fuse_is_clearing(const struct fuse_front *front, uint64_t ino)
+{
+    const struct fuse_drop *drop;
+    list_for_each (drop, &front->drops, link) {
+        if (drop->ino == ino && drop->clears)
             return true;
     }
     return false;

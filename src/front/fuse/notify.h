@@ -26,8 +26,11 @@ may_yield must_check int fuse_drop_pages(struct fuse_front *front, uint64_t ino)
 may_yield void fuse_drop_range(struct fuse_front *front, uint64_t ino, uint64_t from, uint64_t to);
 /* Drop all pages, without fuse_push_size. Answers about the inode wait meanwhile. */
 may_yield void fuse_clear_pages(struct fuse_request *request, uint64_t ino);
-/* Tell the kernel that the file has so many bytes at least, and wait until it knows. size > 0. */
-may_yield void fuse_send_size(struct fuse_front *front, uint64_t ino, uint64_t size);
+/* Is that under way? */
+bool fuse_is_clearing(const struct fuse_front *front, uint64_t ino);
+/* Tell the kernel that the file has so many bytes at least, and wait until it knows. size > 0.
+ * False: it does not have the inode, or has not said so in time. */
+may_yield bool fuse_send_size(struct fuse_front *front, uint64_t ino, uint64_t size);
 /* Wait until no store of a greater size is on its way to the kernel. */
 may_yield void fuse_await_stores(struct fuse_front *front, uint64_t ino, uint64_t size);
 /* Has the kernel the page at this offset, valid and within its size? That waits for no lock. */
@@ -65,6 +68,7 @@ struct fuse_drop {
     struct list link; /* in front->drops */
     uint64_t ino;
     bool by_visit;
+    bool clears;
 };
 void fuse_drop_begins(struct fuse_front *front, struct fuse_drop *drop, uint64_t ino);
 void fuse_drop_ends(struct fuse_front *front, struct fuse_drop *drop);

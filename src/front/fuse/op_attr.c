@@ -33,20 +33,23 @@ static may_yield int ask_once(struct fuse_request *request, bool by_file,
     return result;
 }
 
-/* Returns when no pages are being dropped. A cut may have come meanwhile (G2 in sizes.c). */
+/* Returns when no pages are being dropped. The kernel may have heard of a newer size meanwhile
+ * (G2 in sizes.c). */
 static may_yield int ask_attr(struct fuse_request *request, bool by_file,
                               struct wire_attr *ret_attr)
 {
-    enum { ASK_TRIES = 4 }; /* another mount may cut for ever */
+    enum { ASK_TRIES = 4 }; /* the size may change for ever */
     struct fuse_front *front = request->front;
     for (uint32_t tries = 1;; tries++) {
-        const uint32_t cuts = fuse_size_cuts(front, request->head.nodeid);
+        const uint64_t before = fuse_kernel_size(front, request->head.nodeid);
         const int result = ask_once(request, by_file, ret_attr);
         if (result < 0)
             return result;
         fuse_await_drops(front, ret_attr->ino);
-        if (tries == ASK_TRIES || fuse_size_cuts(front, request->head.nodeid) == cuts ||
-            ret_attr->size <= fuse_kernel_size(front, ret_attr->ino))
+        const uint64_t now = fuse_kernel_size(front, request->head.nodeid);
+        const bool is_old =
+            now < before ? ret_attr->size > now : now > before && ret_attr->size < now;
+        if (!is_old || tries == ASK_TRIES)
             return 0;
     }
 }
@@ -60,6 +63,8 @@ static may_yield void tell_attr(struct fuse_request *request, bool by_file,
         fuse_rights_bring(request, attr);
     else if (fuse_tell_size(request, attr) && !by_file)
         fuse_tell_rights(request, attr);
+    if (!by_file)
+        fuse_growth_show(request, attr->size);
 }
 
 /* T1 and T6 in tail.c. Who had the lock before may have changed the file, and others may cut it

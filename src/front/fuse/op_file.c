@@ -412,6 +412,8 @@ int fuse_op_read(struct fuse_request *request)
         fuse_was_read(request, before);
         if (data.bytes < in.size)
             fuse_note_short(request->front, file, in.offset + data.bytes);
+        if (!(in.read_flags & FUSE_READ_LOCKOWNER) && client_file_is_mixed(file))
+            fuse_growth_show(request, in.offset + data.bytes);
         fuse_tail_read(request, &in);
         result = fuse_reply_data(request, &data);
         client_data_fini(&data);
@@ -514,22 +516,23 @@ static may_yield void drop_misplaced(struct fuse_request *request, const struct 
         fuse_forget_pages(request, request->head.nodeid, in->offset, (uint32_t)(end - in->offset));
 }
 
+/* drop: answers about the file wait until the caller ends it. It may not have begun. */
 static may_yield int write_data(struct fuse_request *request, struct client_file *file,
-                                struct fuse_write_in *in, struct buf_slice data)
+                                struct fuse_write_in *in, struct buf_slice data,
+                                struct fuse_drop *drop)
 {
-    bool leaves = leaves_pages(file, in);
-    struct fuse_drop drop;
-    if (leaves)
-        fuse_drop_begins(request->front, &drop, request->head.nodeid);
-    int result = write_part(request, file, in, data);
-    if (!leaves && leaves_pages(file, in) && !PLANT(FUSE_LATE_READER_LEFT)) {
-        leaves = true; /* the reader has come while the write waited */
-        fuse_drop_begins(request->front, &drop, request->head.nodeid);
-    }
+    const bool left = leaves_pages(file, in);
+    if (left)
+        fuse_drop_begins(request->front, drop, request->head.nodeid);
+    const int result = write_part(request, file, in, data);
+    const bool grows = result >= 0 && !(in->write_flags & FUSE_WRITE_CACHE) &&
+                       fuse_growth_begins(request, in->offset + in->size);
+    /* A reader may have come while the write waited. */
+    const bool leaves = left || (leaves_pages(file, in) && !PLANT(FUSE_LATE_READER_LEFT));
+    if (!left && (leaves || grows))
+        fuse_drop_begins(request->front, drop, request->head.nodeid);
     if (leaves && result >= 0)
         drop_pages(request, file, in);
-    if (leaves)
-        fuse_drop_ends(request->front, &drop);
     return result;
 }
 
@@ -584,7 +587,9 @@ static may_yield int serve_write(struct fuse_request *request, struct client_fil
     const uint64_t zeroed = in.write_flags & FUSE_WRITE_CACHE
                                 ? UINT64_MAX
                                 : fuse_tail_zeroed(request->front, request->head.nodeid);
-    result = write_data(request, file, &in, data);
+    struct fuse_drop drop;
+    list_init(&drop.link);
+    result = write_data(request, file, &in, data, &drop);
     const bool written = result >= 0, misplaced = written && is_misplaced(file, &in);
     if (written)
         result = follow_write(request, file, &in);
@@ -596,6 +601,7 @@ static may_yield int serve_write(struct fuse_request *request, struct client_fil
         drop_misplaced(request, &in);
     const bool doubts = by_pages && written && !misplaced && fuse_passage_mend(request, passage);
     fuse_passage_end(request->front, passage);
+    fuse_drop_ends(request->front, &drop);
     if (result >= 0 && !request->replied) {
         note_written(request, file, &in);
         result = fuse_reply_written(request, in.size);

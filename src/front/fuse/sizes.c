@@ -30,6 +30,11 @@
  *     inode's lock, and the kernel gets their size from their answer anyway.
  * G3. An open for reading and writing waits for growth that is under way.
  * G4. A visit brings no size beyond the row's. A later cut to a size in between would be missed.
+ * G5. While a growth is under way, no answer shows it before the kernel has that size. A program
+ *     would map what stat(2) has told, and get SIGBUS. And a writeback zeroes the last page behind
+ *     the kernel's size, though a READ has just brought bytes there. That READ has the page locked,
+ *     so no old one is in the way of the growth.
+ * G6. Nothing else sends a size while the pages go that are to be gone before it.
  *
  * Crash. The next daemon has no rows of sizes, and other files may displace a row. The client then
  * says whether an open file may have been cut (K7 in client/known.c).
@@ -45,6 +50,7 @@
 #include <sys/stat.h>
 
 #include "base/hash.h"
+#include "base/plant.h"
 #include "front/fuse/patience.h"
 #include "front/fuse/tail.h"
 #include "front/fuse/visit.h"
@@ -85,6 +91,8 @@ static may_yield void size_set(struct fuse_front *front, struct fuse_size size)
     size.set |= row->set && row->ino == size.ino && row->size == size.size;
     size.unseen = row->ino == size.ino ? row->unseen || size.size < row->size : size.cut;
     size.lowered = row->lowered + (row->ino == size.ino && size.size < row->size);
+    if (row->ino == size.ino && size.size >= row->size)
+        size.growth = row->growth;
     size.zeroed = row->ino == size.ino ? row->zeroed : 0;
     *row = size;
     fuse_await_stores(front, size.ino, size.size);
@@ -161,12 +169,6 @@ uint64_t fuse_kernel_size(struct fuse_front *front, uint64_t ino)
     return size->ino == ino ? size->size : 0;
 }
 
-uint32_t fuse_size_cuts(struct fuse_front *front, uint64_t ino)
-{
-    const struct fuse_size *size = size_row(front, ino);
-    return size->ino == ino ? size->lowered : 0;
-}
-
 /* May the kernel still drop an answer that made the file longer? */
 static bool is_under_way(const struct fuse_size *size)
 {
@@ -174,6 +176,46 @@ static bool is_under_way(const struct fuse_size *size)
 }
 
 /* ---- greater sizes --------------------------------------------------------------------------- */
+
+bool fuse_growth_begins(const struct fuse_request *request, uint64_t end)
+{
+    struct fuse_size *size = size_row(request->front, request->head.nodeid);
+    if (size->ino != request->head.nodeid || end <= size->size)
+        return false;
+    size->growth = (struct fuse_growth){size->size, end, request->head.pid};
+    return true;
+}
+
+/* Once the kernel has a size, it takes no older answer. So nothing need be pushed any more. */
+static may_yield void store_size(struct fuse_front *front, uint64_t ino, uint64_t end)
+{
+    struct fuse_size *size = size_row(front, ino);
+    const uint32_t lowered = size->lowered;
+    const bool taken = fuse_send_size(front, ino, end);
+    if (size->ino != ino || size->lowered != lowered)
+        return;
+    if (taken && end >= size->size)
+        size->grown_ns = 0;
+    if (end >= size->growth.to)
+        size->growth = (struct fuse_growth){0};
+    else
+        size->growth.from = MAX(size->growth.from, end);
+}
+
+void fuse_growth_show(const struct fuse_request *request, uint64_t end)
+{
+    const uint64_t ino = request->head.nodeid;
+    struct fuse_size *size = size_row(request->front, ino);
+    end = MIN(end, size->growth.to);
+    if (size->ino != ino || end <= size->growth.from || PLANT(FUSE_GROWTH_UNSHOWN))
+        return;
+    if (size->growth.thread != 0 && size->growth.thread == request->head.pid) {
+        size->growth = (struct fuse_growth){0}; /* its write has ended */
+        return;
+    }
+    size->size = MAX(size->size, end);
+    store_size(request->front, ino, end);
+}
 
 void fuse_note_open(struct fuse_front *front, const struct client_file *file, bool told)
 {
@@ -184,17 +226,19 @@ void fuse_note_open(struct fuse_front *front, const struct client_file *file, bo
         return;
     if (size->ino == attr.ino || told)
         client_growth_told(front->client, attr.ino, size->ino == attr.ino ? size->size : attr.size);
-    if (size->ino == attr.ino && size->missed && size->size > 0) {
+    if (size->ino == attr.ino && size->missed && size->size > 0 &&
+        !fuse_is_clearing(front, attr.ino)) { /* G6 */
         size->missed = false;
-        fuse_send_size(front, attr.ino, size->size);
+        store_size(front, attr.ino, size->size);
     }
 }
 
 void fuse_push_size(struct fuse_front *front, uint64_t ino)
 {
     const struct fuse_size *size = size_row(front, ino);
-    if (size->ino == ino && size->size > 0 && is_under_way(size))
-        fuse_send_size(front, ino, size->size);
+    if (size->ino == ino && size->size > 0 && is_under_way(size) &&
+        !fuse_is_clearing(front, ino)) /* G6 */
+        store_size(front, ino, size->size);
 }
 
 /* may_shrink: if a cut comes while the pages go, its size is sent (G2). */
@@ -205,12 +249,14 @@ static may_yield void bring_growth(struct fuse_request *request, const struct wi
     struct fuse_size *size = size_row(front, attr->ino);
     const uint32_t lowered = size->lowered;
     uint64_t end = attr->size;
+    if (drops && size->ino == attr->ino)
+        size->growth = (struct fuse_growth){.to = end};
     if (drops)
         fuse_clear_pages(request, attr->ino);
     if (may_shrink && size->ino == attr->ino && size->lowered != lowered)
         end = MIN(end, size->size);
     if (end > 0)
-        fuse_send_size(front, attr->ino, end);
+        store_size(front, attr->ino, end);
     if (may_shrink && size->lowered != lowered)
         return;
     size->missed = size->missed && (size->ino != attr->ino || size->size > attr->size);

@@ -17,8 +17,6 @@ void fuse_note_end(struct fuse_front *front, uint64_t ino, uint64_t end);
 void fuse_note_written(struct fuse_front *front, uint64_t ino, uint64_t end);
 /* The size that the kernel has, or is being told. 0 also if that is not known. */
 uint64_t fuse_kernel_size(struct fuse_front *front, uint64_t ino);
-/* A number that changes whenever that size becomes smaller. */
-uint32_t fuse_size_cuts(struct fuse_front *front, uint64_t ino);
 /* The field `zeroed` of the file's row (T9 in tail.c). NULL: the file has no row. */
 uint64_t *fuse_size_zeroed(struct fuse_front *front, uint64_t ino);
 /* Was the last size that of fuse_note_size? The thread that has asked may still set it. */
@@ -34,6 +32,10 @@ void fuse_note_seen(struct fuse_front *front, uint64_t ino, uint64_t seen);
  * first. */
 may_yield void fuse_store_size(struct fuse_request *request, const struct wire_attr *attr,
                                bool drops);
+/* The client has the bytes of a write(2) that ends here. True: the kernel's size will grow. */
+bool fuse_growth_begins(const struct fuse_request *request, uint64_t end);
+/* The answer shows that the request's file reaches this far (G5). */
+may_yield void fuse_growth_show(const struct fuse_request *request, uint64_t end);
 /* The kernel is about to forget the file's attributes, and so to drop an answer that is under way.
  * Tell it the size of that answer. */
 may_yield void fuse_push_size(struct fuse_front *front, uint64_t ino);
