@@ -27,7 +27,11 @@
  * may mean others there. So what not everybody may do is allowed by the second way only: if the
  * rights are new, the program's open takes a second try, unless this mount has set them (idmap.c).
  *
- * Limits. Threads outside of the mount's pid namespace all have number 0 and count as one. */
+ * O_TRUNC. The kernel sends it as a SETATTR after the OPEN, and names no file. That belongs to the
+ * same try, so it counts as a call on the file that the thread has opened last.
+ *
+ * Limits. Threads outside of the mount's pid namespace all have number 0 and count as one. If
+ * the next daemon gets that SETATTR, it judges it as a truncate(2). */
 #include <sys/stat.h>
 
 #include "base/mem.h"
@@ -156,6 +160,29 @@ void fuse_again_end(const struct fuse_request *request)
         hold_end(hold);
     if (again)
         again->thread = 0;
+}
+
+static struct fuse_opener *opener_of(const struct fuse_request *request)
+{
+    return &request->front->openers[request->head.pid % FUSE_AGAIN_COUNT];
+}
+
+void fuse_opener_note(const struct fuse_request *request, uint64_t fh, uint64_t judged_ns)
+{
+    *opener_of(request) = (struct fuse_opener){request->head.pid + 1, fh, judged_ns};
+}
+
+struct client_file *fuse_opener_take(const struct fuse_request *request, uint64_t *ret_judged_ns)
+{
+    struct fuse_opener *opener = opener_of(request);
+    struct client_file *file = opener->thread == request->head.pid + 1
+                                   ? fuse_handle_find(&request->front->handles, opener->fh)
+                                   : NULL;
+    if (!file || client_file_ino(file) != request->head.nodeid)
+        return NULL;
+    opener->thread = 0;
+    *ret_judged_ns = opener->judged_ns;
+    return file;
 }
 
 static struct fuse_held *held_of(const struct fuse_hold *hold)

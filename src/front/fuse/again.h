@@ -27,6 +27,13 @@ struct fuse_held {
     struct client_opened opened;
 };
 
+/* The file that a thread has opened last. */
+struct fuse_opener {
+    uint32_t thread; /* its number + 1; 0: free */
+    uint64_t fh;
+    uint64_t judged_ns; /* the kernel's attributes were not older then */
+};
+
 /* The request is answered with ESTALE: its thread will walk the path again. */
 void fuse_expect_again(struct fuse_request *request);
 /* With each answer. */
@@ -44,6 +51,11 @@ bool fuse_is_second_try(const struct fuse_request *request);
 bool fuse_is_held(const struct fuse_request *request);
 /* The thread's try has come to its end. */
 void fuse_again_end(const struct fuse_request *request);
+/* The OPEN is answered with this handle. */
+void fuse_opener_note(const struct fuse_request *request, uint64_t fh, uint64_t judged_ns);
+/* For the SETATTR of O_TRUNC: the file that its thread has opened, and that time. NULL: it is not
+ * known. Each open is found once. */
+struct client_file *fuse_opener_take(const struct fuse_request *request, uint64_t *ret_judged_ns);
 /* Hold the files that an earlier daemon has held. */
 void fuse_holds_resume(struct fuse_front *front);
 

@@ -51,13 +51,15 @@ static struct fuse_features features_choose(const struct fuse_front *front,
 
 /* AUTO_INVAL_DATA: before a read of pages, the kernel asks for attributes that are too old. So it
  * reads no pages while we are stopped, when others may change the file. With EXPLICIT_INVAL_DATA it
- * would, and programs would get old bytes. */
+ * would, and programs would get old bytes.
+ * No ATOMIC_O_TRUNC: with it, Linux keeps neither writers nor writebacks out while an open
+ * truncates. It also sets its size to 0 later, whatever was written by then (fuse_do_setattr). */
 static uint32_t flags_wanted(const struct fuse_features *features)
 {
-    return FUSE_ASYNC_READ | FUSE_POSIX_LOCKS | FUSE_FLOCK_LOCKS | FUSE_ATOMIC_O_TRUNC |
-           FUSE_EXPORT_SUPPORT | FUSE_BIG_WRITES | FUSE_AUTO_INVAL_DATA | FUSE_ASYNC_DIO |
-           FUSE_PARALLEL_DIROPS | FUSE_MAX_PAGES | FUSE_CACHE_SYMLINKS | FUSE_HANDLE_KILLPRIV_V2 |
-           FUSE_INIT_EXT | FUSE_DONT_MASK | FUSE_POSIX_ACL | FUSE_SETXATTR_EXT |
+    return FUSE_ASYNC_READ | FUSE_POSIX_LOCKS | FUSE_FLOCK_LOCKS | FUSE_EXPORT_SUPPORT |
+           FUSE_BIG_WRITES | FUSE_AUTO_INVAL_DATA | FUSE_ASYNC_DIO | FUSE_PARALLEL_DIROPS |
+           FUSE_MAX_PAGES | FUSE_CACHE_SYMLINKS | FUSE_HANDLE_KILLPRIV_V2 | FUSE_INIT_EXT |
+           FUSE_DONT_MASK | FUSE_POSIX_ACL | FUSE_SETXATTR_EXT |
            (fuse_features_use(features, FUSE_FEATURE_READDIRPLUS) ? FUSE_DO_READDIRPLUS : 0);
 }
 

@@ -148,6 +148,7 @@ struct fuse_front {
     struct fuse_names files;             /* and all else */
     struct list holds;                   /* files that LOOKUP holds open for an OPEN (again.c) */
     uint32_t hold_count;
+    struct fuse_opener openers[FUSE_AGAIN_COUNT]; /* by thread (again.c) */
     uint64_t slow_ns;              /* when the last slow request was answered (again.c) */
     struct list drops;             /* of pages (notify.c), */
     struct waitq dropped;          /* and one has ended */

@@ -176,7 +176,7 @@ static void init_body(void)
     struct fuse_init_out out;
     reply_copy(&out, sizeof out);
     CHECK(out.major == 7 && out.minor == 38 && out.max_write == 1 << 20 && out.max_pages == 256);
-    CHECK(out.flags & FUSE_HANDLE_KILLPRIV_V2 && out.flags & FUSE_ATOMIC_O_TRUNC);
+    CHECK(out.flags & FUSE_HANDLE_KILLPRIV_V2 && !(out.flags & FUSE_ATOMIC_O_TRUNC));
     CHECK(!(out.flags & 1u << 16)); /* writeback cache */
     CHECK(out.flags & FUSE_POSIX_ACL && out.flags & FUSE_DONT_MASK);
     CHECK(out.flags & FUSE_POSIX_LOCKS && out.flags & FUSE_FLOCK_LOCKS);
@@ -263,11 +263,13 @@ static void file_body(void)
     CHECK(fake.inodes[file.entry.nodeid].size == 2 * MIB);
     space.mode = 8; /* collapse */
     CHECK(serve(&(struct call){FUSE_FALLOCATE, file.entry.nodeid, {OF(space)}}) == -EOPNOTSUPP);
-    /* O_TRUNC with the open; the kernel drops the pages by itself */
-    struct fuse_open_in open = {.flags = O_RDWR | O_TRUNC};
+    /* O_TRUNC comes after the open; the kernel drops the pages by itself */
+    struct fuse_open_in open = {.flags = O_RDWR};
+    const struct fuse_setattr_in cut = {.valid = FATTR_SIZE};
     struct fuse_open_out opened;
     CHECK(serve(&(struct call){FUSE_OPEN, file.entry.nodeid, {OF(open)}}) == 0);
     reply_copy(&opened, sizeof opened);
+    CHECK(serve(&(struct call){FUSE_SETATTR, file.entry.nodeid, {OF(cut)}}) == 0);
     CHECK(fake.inodes[file.entry.nodeid].size == 0);
     open.flags = O_RDONLY;
     struct fuse_open_out again;

@@ -286,13 +286,17 @@ static void hold_is_begun(void **state)
     end_with_one_open();
 }
 
+/* A CREATE has found the file, and cannot truncate it. */
 static void open_has_failed(void **state)
 {
-    const struct fuse_open_in open = {.flags = O_RDWR | O_TRUNC};
+    const struct fuse_create_in create = {.flags = O_RDWR | O_CREAT | O_TRUNC, .mode = 0644};
     for (uint64_t ns = 0; ns <= NS_PER_MS; ns += NS_PER_MS) {
         (void)start_with_file(2);
         fake.faults[RPC_TRUNCATE] = (struct fake_fault){.count = 1, .error = -ENOSPC};
-        assert_int_equal(result_of(FUSE_OPEN, PART(open), NONE), -ENOSPC);
+        const uint64_t ino = program->ino;
+        program->ino = CFS_ROOT_INO;
+        assert_int_equal(result_of(FUSE_CREATE, PART(create), (struct part){"one", 4}), -ENOSPC);
+        program->ino = ino;
         sim_run_for(fake.sim, ns);
         kill_daemon();
         end_with_one_open();

@@ -6,6 +6,7 @@
 #include <linux/capability.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <sys/sysmacros.h>
 #include <sys/xattr.h>
 
@@ -270,14 +271,22 @@ static may_yield void take_empty_chown(const struct fuse_request *request,
 }
 
 /* truncate(2) is judged like an open. Only a second try may reach a file without a name: that of
- * the first may have been old. */
-static may_yield void take_truncate(struct fuse_request *request)
+ * the first may have been old. O_TRUNC looks the same (again.c). With O_RDONLY, its open was not
+ * judged for writing. */
+static may_yield void take_truncate(struct fuse_request *request, const struct fuse_setattr_in *in)
 {
+    uint64_t judged_ns = 0;
+    const struct client_file *opened = in->size == 0 ? fuse_opener_take(request, &judged_ns) : NULL;
+    if (opened && fuse_caller_call(request) == SYS_truncate)
+        opened = NULL;
+    if (opened && (client_file_access(opened) & META_WRITES))
+        return;
     fuse_idmap_opens(request);
-    const bool is_meant =
-        fuse_is_second_try(request) && client_is_open(request->front->client, request->head.nodeid);
+    const bool is_meant = opened || (fuse_is_second_try(request) &&
+                                     client_is_open(request->front->client, request->head.nodeid));
     request->cred.access = META_WRITES | META_BY_PROGRAM | (is_meant ? META_STAYS : 0);
-    request->cred.judged_age_ns = fuse_judged_age_ns(request);
+    request->cred.judged_age_ns =
+        opened ? env_now_ns() - judged_ns + 1 : fuse_judged_age_ns(request);
 }
 
 static may_yield int set_attr(struct fuse_request *request, const struct client_setattr *set,
@@ -363,7 +372,7 @@ int fuse_op_setattr(struct fuse_request *request)
     if (!(in.valid & ~(FATTR_FH | FATTR_LOCKOWNER)))
         take_empty_chown(request, &set);
     if ((in.valid & FATTR_SIZE) && !(in.valid & FATTR_FH))
-        take_truncate(request);
+        take_truncate(request, &in);
     /* A later writeback of what was stored into a mapping would set the time again. */
     if ((set.valid & (META_SET_MTIME | META_SET_SIZE)) == META_SET_MTIME &&
         client_stores_alone(request->front->client, request->head.nodeid))

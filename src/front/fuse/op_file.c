@@ -125,7 +125,7 @@ static void open_encode(const struct fuse_request *request, struct client_file *
     row->writes_plainly = (mode == O_WRONLY || mode == O_RDWR) && !(flags & (O_DSYNC | O_APPEND));
 }
 
-/* O_TRUNC. The kernel's FUSE_OPEN_KILL_SUIDGID comes along. */
+/* O_TRUNC of a CREATE. The kernel's FUSE_OPEN_KILL_SUIDGID comes along. */
 static may_yield int open_truncate(struct fuse_request *request, struct client_file *file,
                                    uint32_t open_flags)
 {
@@ -185,8 +185,6 @@ int fuse_op_open(struct fuse_request *request)
     int result = fuse_take(request, &in, sizeof in);
     if (result < 0)
         return result;
-    if (in.flags & O_TRUNC)
-        fuse_latch_passed(request, request->head.nodeid);
     bool held = fuse_is_held(request);
     request->cred.access = access_of(in.flags);
     if (in.flags == 0 &&
@@ -194,6 +192,7 @@ int fuse_op_open(struct fuse_request *request)
         request->cred.access = META_STAYS;
     fuse_idmap_opens(request);
     request->cred.judged_age_ns = fuse_judged_age_ns(request);
+    const uint64_t judged_ns = env_now_ns() - (request->cred.judged_age_ns - 1);
     result = client_open(request->front->client, &request->cred, request->head.nodeid, &file);
     if (result < 0)
         fuse_again_end(request);
@@ -203,11 +202,9 @@ int fuse_op_open(struct fuse_request *request)
         return result;
     if (!held && replaced(file))
         result = -ESTALE;
-    else if (request->replied) /* interrupted: truncating is no longer wanted */
+    else if (request->replied) /* interrupted */
         result = -ERR_CANCELED;
-    else if (in.flags & O_TRUNC)
-        result = open_truncate(request, file, in.open_flags);
-    fuse_again_end(request); /* not before: the next daemon may have to do all that again */
+    fuse_again_end(request);
     if (result < 0) {
         (void)client_release(file);
         return result;
@@ -221,6 +218,7 @@ int fuse_op_open(struct fuse_request *request)
         fuse_forget_attr(request, attr.ino);
     open_encode(request, file, in.flags, &out);
     fuse_keep_file(request, &out);
+    fuse_opener_note(request, out.fh, judged_ns);
     if ((in.flags & O_ACCMODE) == O_RDWR) {
         fuse_latch_await(request);                   /* Z2 in latch.c */
         fuse_await_growth(request->front, attr.ino); /* G3 in sizes.c */

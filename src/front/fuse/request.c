@@ -114,10 +114,7 @@ const struct fuse_row *fuse_row(uint32_t opcode)
 bool fuse_request_changes(const struct fuse_request *request)
 {
     const struct fuse_row *row = fuse_row(request->head.opcode);
-    struct fuse_open_in in = {0};
-    if (request->head.opcode == FUSE_OPEN && request->head.len >= sizeof request->head + sizeof in)
-        memcpy(&in, request->buf->data + sizeof request->head, sizeof in);
-    return row && (row->kind != FUSE_ASKS || (in.flags & O_TRUNC));
+    return row && row->kind != FUSE_ASKS;
 }
 
 int fuse_request_begin(struct fuse_request *request, struct buf *buf, uint32_t count)
