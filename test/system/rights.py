@@ -623,10 +623,12 @@ def replaced(a, b):
             os.rename(f"{a}/config.new", f"{a}/config")
     writer = threading.Thread(target=replace)
     writer.start()
+    opens = [lambda: read_text(f"{b}/config")]
+    opens += [lambda mode=mode: os.close(os.open(f"{b}/config", mode | os.O_TRUNC)) for mode in (os.O_WRONLY, os.O_RDONLY)]
     end = time.monotonic() + 4
     counts = {}
     while time.monotonic() < end:
-        for key, count in tries([lambda: read_text(f"{b}/config")] * 50).items():
+        for key, count in tries(opens * 17).items():
             counts[key] = counts.get(key, 0) + count
     stop.set()
     writer.join()

@@ -17,6 +17,7 @@
 #include "front/fuse/request_test_util.h"
 
 enum { ASKER = 2, OTHERS = 4 }; /* numbers of requests: answers to the first are looked at */
+enum { NO_PROCESS = 1 << 30 };  /* numbers of threads */
 
 static struct {
     struct fuse_front front;
@@ -39,6 +40,7 @@ static struct {
     struct waitq unlocked;
     uint64_t looked;       /* the size in the last answer to a LOOKUP */
     void (*in_look)(void); /* happens once, when a visit has asked */
+    void (*in_drop)(void); /* the same, before pages are dropped */
     uint64_t store_ns;     /* a store is so long on its way */
 } test;
 
@@ -93,6 +95,10 @@ static int64_t kernel_writev(struct fuse_device *self, const struct iovec *parts
     } else if (head->unique == 0 && head->error == FUSE_NOTIFY_INVAL_INODE) {
         const struct fuse_notify_inval_inode_out *drop = parts[1].iov_base;
         const int64_t zeroed = (int64_t)test.zeroed;
+        if (drop->off >= 0 && test.in_drop) {
+            test.in_drop();
+            test.in_drop = NULL;
+        }
         if (drop->off >= 0 && drop->off <= zeroed && (!drop->len || zeroed < drop->off + drop->len))
             test.zeroed = 0;
     }
@@ -470,6 +476,68 @@ static void tails(void **state)
     fake_play(22, tails_body);
 }
 
+/* ---- growth that is under way (G5 and G6 in sizes.c) ----------------------------------------- */
+
+static void thread_send(uint32_t thread, uint32_t opcode, struct slice in)
+{
+    const struct fuse_in_header head = {
+        .opcode = opcode, .unique = ASKER, .nodeid = test.ino, .pid = thread};
+    struct fuse_request request = test_request(&test.front, &test.device);
+    test.opcode = opcode;
+    CHECK(test_serve(&request, head, in, (struct slice){0}, NULL));
+}
+
+/* Returns the kernel's size after a write whose thread stands still, and one more request. */
+static uint64_t size_after(uint32_t thread, uint32_t opcode, struct slice in)
+{
+    const struct {
+        struct fuse_write_in in;
+        char bytes[8];
+    } call = {{.fh = test.fh, .offset = test.size, .size = 8}, "written"};
+    thread_send(NO_PROCESS, FUSE_WRITE, slice_of(&call, sizeof call));
+    thread_send(thread, opcode, in);
+    const uint64_t size = test.size;
+    test.size = call.in.offset + 8;
+    return size;
+}
+
+static void shown_body(void)
+{
+    begin();
+    kernel_create(0);
+    const struct fuse_getattr_in stat = {0};
+    const struct fuse_read_in read = {.fh = test.fh, .size = 4096};
+    (void)size_after(NO_PROCESS, FUSE_GETATTR, slice_of(&stat, sizeof stat));
+    CHECK(test.stores == 0); /* the writer's own next call pays nothing */
+    CHECK(size_after(NO_PROCESS + 1, FUSE_GETATTR, slice_of(&stat, sizeof stat)) == 16);
+    CHECK(size_after(NO_PROCESS + 1, FUSE_READ, slice_of(&read, sizeof read)) == 24);
+}
+
+static void recall_in_drop(void)
+{
+    const uint64_t size = test.size;
+    fuse_serve_forget(&test.front, test.ino, (struct slice){0}, false);
+    CHECK(test.size == size);
+}
+
+static void pushed_body(void)
+{
+    begin();
+    kernel_create(0);
+    other_mount_resizes(100);
+    test.in_drop = recall_in_drop;
+    CHECK(kernel_ask_in_vain(FUSE_GETATTR_FH) == 100 && test.in_drop == NULL);
+    const uint32_t stores = test.stores;
+    recall();
+    CHECK(test.stores == stores); /* the kernel has that size */
+}
+
+static void growths(void **state)
+{
+    fake_play(24, shown_body);
+    fake_play(24, pushed_body);
+}
+
 /* ---- lseek after a cut ----------------------------------------------------------------------- */
 
 /* Its thread takes the answer, and ends a while later. */
@@ -559,13 +627,18 @@ static void rights_body(void)
     CHECK(test.in_look == NULL && size == 9500 && size == fuse_kernel_size(&test.front, test.ino));
 }
 
-/* The store arrives when the last visit has its answer. */
+static void late_store(void *arg)
+{
+    CHECK(fuse_send_size(&test.front, test.ino, 9000));
+}
+
+/* G1. The store would arrive when the last visit has its answer. */
 static void late_store_body(void)
 {
     seeks_begin(O_RDONLY);
-    (void)kernel_ask(9500, BEFORE_ANSWER);
     test.store_ns = 22 * NS_PER_MS;
-    recall();
+    fiber_spawn("store", late_store, NULL);
+    fiber_sleep(NS_PER_US);
     test.store_ns = 0;
     (void)kernel_ask_in_vain(FUSE_GETATTR_FH);
     fiber_sleep(NS_PER_S);
@@ -628,8 +701,8 @@ static void seeks(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(sizes), cmocka_unit_test(writes),
-                                       cmocka_unit_test(tails), cmocka_unit_test(seeks),
-                                       cmocka_unit_test(reopens)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(sizes),   cmocka_unit_test(writes),
+                                       cmocka_unit_test(tails),   cmocka_unit_test(seeks),
+                                       cmocka_unit_test(reopens), cmocka_unit_test(growths)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -237,7 +237,7 @@ void fuse_push_size(struct fuse_front *front, uint64_t ino)
 {
     const struct fuse_size *size = size_row(front, ino);
     if (size->ino == ino && size->size > 0 && is_under_way(size) &&
-        !fuse_is_clearing(front, ino)) /* G6 */
+        (!fuse_is_clearing(front, ino) || PLANT(FUSE_SIZE_PUSHED_EARLY))) /* G6 */
         store_size(front, ino, size->size);
 }
 
