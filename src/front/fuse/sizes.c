@@ -213,21 +213,22 @@ void fuse_growth_show(const struct fuse_request *request, uint64_t end)
         size->growth = (struct fuse_growth){0}; /* its write has ended */
         return;
     }
-    size->size = MAX(size->size, end);
+    fuse_note_end(request->front, ino, end);
     store_size(request->front, ino, end);
 }
 
 void fuse_note_open(struct fuse_front *front, const struct client_file *file, bool told)
 {
     struct wire_attr attr;
+    while (fuse_is_clearing(front, client_file_ino(file))) /* G6 */
+        fuse_await_drops(front, client_file_ino(file));
     client_file_attr(file, &attr);
     struct fuse_size *size = size_row(front, attr.ino);
     if (!client_file_only(file)) /* a write may be under way */
         return;
     if (size->ino == attr.ino || told)
         client_growth_told(front->client, attr.ino, size->ino == attr.ino ? size->size : attr.size);
-    if (size->ino == attr.ino && size->missed && size->size > 0 &&
-        !fuse_is_clearing(front, attr.ino)) { /* G6 */
+    if (size->ino == attr.ino && size->missed && size->size > 0) {
         size->missed = false;
         store_size(front, attr.ino, size->size);
     }
