@@ -31,7 +31,7 @@
  * H5. The kernel locks a page while a request for it is on its way, and drops pages only when they
  *     are not locked. So while the adapter has pages to be dropped, no such request waits for a
  *     server: with pages, reads have what they need, and files that are only written to go around
- *     the pages (op_file.c); with the write lease alone, everything has.
+ *     the pages (op_open.c); with the write lease alone, everything has.
  *
  * H6. Only the answer to a request for the write lease grants it. Other answers may name us because
  *     an earlier process of our session has just given it back (kept.c).
