@@ -86,6 +86,9 @@
  * H24. Servers recall pages only if we have asked for them, and a kernel keeps no others. So those
  *     that a reader has got under the write lease go with it, also at a close. And an open that a
  *     recall has overtaken keeps none from before.
+ * H25. Once the file is open for reading and writing, reads need the write lease. That may wait for
+ *     a recall of the readers' pages, and the recall for such a read. So if readers have pages, or
+ *     some are being dropped, the first such open gets the lease before it counts (H5).
  *
  * Limits. A recall of pages answers after CLIENT_PAGES_NS at the latest; one of the write lease
  * says after BUSY_NS that it is still at work. */
@@ -303,6 +306,24 @@ static may_yield void shed_fiber(void *arg)
     inode->held.sheds--;
     file->waiters--;
     waitq_wake_all(&inode->held.wait);
+}
+
+/* H25. If that fails, the calls that need the lease say so. */
+void client_file_will_mix(struct client_file *file)
+{
+    enum { MIX_TRIES = 3 };
+    struct client_inode *inode = file->inode;
+    struct client_held *held = &inode->held;
+    if (PLANT(CLIENT_MIXES_UNHELD) || PLANT(CLIENT_SHED_UNAWAITED))
+        return;
+    for (uint32_t tries = 0; tries < MIX_TRIES; tries++) {
+        const bool may_drop =
+            (held->pages && inode->viewing_files > 0) || held->recalls > 0 || held->lent > 0;
+        if (!may_drop || stores_unseen(inode) || held_alone(inode) ||
+            held_take_writer(inode, true) < 0)
+            return;
+        held_give(inode);
+    }
 }
 
 void held_mixes(struct client_file *file)

@@ -54,6 +54,8 @@ may_yield int kernel_open(struct kernel *kernel, uint64_t ino, uint32_t flags,
  * touches pages. So does who has asked for the attributes of a directory, before he takes them,
  * and who has copied into a valid page, before he sends it. */
 void kernel_stall_calls(struct kernel *kernel, uint64_t ns);
+/* The same for notifications, before they drop pages. */
+void kernel_stall_drops(struct kernel *kernel, uint64_t ns);
 may_yield int kernel_close(struct kernel_file *file);
 may_yield int kernel_fsync(struct kernel_file *file);
 may_yield int kernel_write(struct kernel_file *file, uint64_t offset, struct slice bytes);

@@ -45,6 +45,7 @@ struct kernel {
     uint32_t last_thread;
     struct keep_memory **memories; /* of all daemons that there were */
     uint32_t memory_count;
+    uint64_t drop_stall_ns;
     uint64_t call_stall_ns;
 };
 

@@ -259,6 +259,9 @@ void pages_free(struct kernel *kernel)
 
 static int forget_pages(void *context, const struct fuse_notify_inval_inode_out *what)
 {
+    const struct kernel *kernel = context;
+    if (kernel->drop_stall_ns)
+        fiber_sleep(kernel->drop_stall_ns);
     stall();
     pages_drop(context, inode_take(context, what->ino), (uint64_t)what->off,
                what->len > 0 ? (uint64_t)(what->off + what->len) : UINT64_MAX);
@@ -350,6 +353,11 @@ int kernel_open(struct kernel *kernel, uint64_t ino, uint32_t flags, struct kern
 void kernel_stall_calls(struct kernel *kernel, uint64_t ns)
 {
     kernel->call_stall_ns = ns;
+}
+
+void kernel_stall_drops(struct kernel *kernel, uint64_t ns)
+{
+    kernel->drop_stall_ns = ns;
 }
 
 static bool is_written_back(const struct inode *inode)

@@ -84,28 +84,6 @@ struct fuse_reopened {
     uint64_t until_ns;
 };
 
-/* The kernel's size is to grow, and may not have done so yet (G5 in sizes.c). */
-struct fuse_growth {
-    uint64_t from;
-    uint64_t to;     /* 0: it is not */
-    uint32_t thread; /* whose write it is; 0: nobody's, or not known */
-};
-
-/* The size of a file that the kernel was told last. */
-struct fuse_size {
-    uint64_t ino;
-    uint64_t size;
-    uint64_t grown_ns; /* when an answer that it may drop made the file longer; 0: none did */
-    uint64_t rights;   /* a hash of the mode and the owners that it surely has; 0: not known */
-    uint64_t zeroed;   /* a writeback has zeroed the rest of its page from here on; 0: none has */
-    struct fuse_growth growth;
-    uint32_t lowered; /* how often the size has become smaller */
-    bool cut;         /* the kernel may still take the file for longer */
-    bool unseen;      /* no visit or write has shown that it has the smaller size (short_read.c) */
-    bool missed;      /* it may have dropped the answer that made the file longer */
-    bool set;         /* by an answer that the kernel takes in any case, and at any later time */
-};
-
 /* A file in which a writer may still zero by an old size (T5 in tail.c). */
 struct fuse_late {
     uint64_t ino;

@@ -235,6 +235,8 @@ static int release(const struct created *file)
     return serve(&(struct call){FUSE_RELEASE, file->entry.nodeid, {OF(in)}});
 }
 
+static const struct fuse_setattr_in cut = {.valid = FATTR_SIZE};
+
 static void file_body(void)
 {
     static uint8_t bytes[FUSE_IO_MAX];
@@ -265,7 +267,6 @@ static void file_body(void)
     CHECK(serve(&(struct call){FUSE_FALLOCATE, file.entry.nodeid, {OF(space)}}) == -EOPNOTSUPP);
     /* O_TRUNC comes after the open; the kernel drops the pages by itself */
     struct fuse_open_in open = {.flags = O_RDWR};
-    const struct fuse_setattr_in cut = {.valid = FATTR_SIZE};
     struct fuse_open_out opened;
     CHECK(serve(&(struct call){FUSE_OPEN, file.entry.nodeid, {OF(open)}}) == 0);
     reply_copy(&opened, sizeof opened);

@@ -32,6 +32,27 @@ static bool reads_again(const struct fuse_request *request, const struct client_
            (!is_large(file) || request->head.opcode != FUSE_OPEN);
 }
 
+/* Direct I/O goes around the kernel's pages. Appends need it: their place is known only after
+ * the write. So do files that are only written to: their pages would be locked while a write
+ * waits for a lease (H5 of client/held.c). And where one program reads a file that another one
+ * writes, the kernel may drop a page whose new bytes are on their way here, read it again too
+ * early, and go on with zeroes. What is open for both stays with pages; and so does what is
+ * written to beside that, because programs may store into the same pages.
+ * Before Linux 6.6, mmap with MAP_SHARED fails on a descriptor for direct I/O. So there all
+ * that can be read, and thus mapped, stays with pages. */
+static bool is_for_direct(const struct fuse_front *front, const struct client_file *file,
+                          uint32_t flags)
+{
+    uint32_t mode = flags & O_ACCMODE;
+    bool alone = mode == O_WRONLY && !client_file_beside(file, CLIENT_USE_WRITE);
+    bool beside = mode == O_RDONLY && (client_file_beside(file, CLIENT_USE_WRITE) ||
+                                       client_file_beside(file, CLIENT_USE_DIRECT));
+    bool wanted =
+        (flags & O_APPEND) || alone || beside || ((flags & O_DIRECT) && front->direct_maps);
+    /* Access mode 3 neither reads nor writes, so it has no use, and gets no ring. */
+    return wanted && mode != O_ACCMODE && (front->direct_maps || mode == O_WRONLY);
+}
+
 static void open_encode(const struct fuse_request *request, struct client_file *file,
                         uint32_t flags, struct fuse_open_out *ret_open)
 {
@@ -41,22 +62,8 @@ static void open_encode(const struct fuse_request *request, struct client_file *
         .fh = fuse_handle_add(&front->handles, file),
         .open_flags = parallel ? FOPEN_PARALLEL_DIRECT_WRITES : 0,
     };
-    /* Direct I/O goes around the kernel's pages. Appends need it: their place is known only after
-     * the write. So do files that are only written to: their pages would be locked while a write
-     * waits for a lease (H5 of client/held.c). And where one program reads a file that another one
-     * writes, the kernel may drop a page whose new bytes are on their way here, read it again too
-     * early, and go on with zeroes. What is open for both stays with pages; and so does what is
-     * written to beside that, because programs may store into the same pages.
-     * Before Linux 6.6, mmap with MAP_SHARED fails on a descriptor for direct I/O. So there all
-     * that can be read, and thus mapped, stays with pages. */
-    uint32_t mode = flags & O_ACCMODE;
-    bool alone = mode == O_WRONLY && !client_file_beside(file, CLIENT_USE_WRITE);
-    bool beside = mode == O_RDONLY && (client_file_beside(file, CLIENT_USE_WRITE) ||
-                                       client_file_beside(file, CLIENT_USE_DIRECT));
-    bool wanted =
-        (flags & O_APPEND) || alone || beside || ((flags & O_DIRECT) && front->direct_maps);
-    /* Access mode 3 neither reads nor writes, so it has no use, and gets no ring. */
-    if (wanted && mode != O_ACCMODE && (front->direct_maps || mode == O_WRONLY)) {
+    const uint32_t mode = flags & O_ACCMODE;
+    if (is_for_direct(front, file, flags)) {
         ret_open->open_flags |= FOPEN_DIRECT_IO;
         client_file_use(file, CLIENT_USE_DIRECT);
     } else if (mode != O_ACCMODE) {
@@ -166,6 +173,8 @@ int fuse_op_open(struct fuse_request *request)
     fuse_note_open(request->front, file, told);
     if (!told)
         fuse_forget_attr(request, attr.ino);
+    if ((in.flags & O_ACCMODE) == O_RDWR && !is_for_direct(request->front, file, in.flags))
+        client_file_will_mix(file);
     open_encode(request, file, in.flags, &out);
     fuse_keep_file(request, &out);
     fuse_opener_note(request, out.fh, judged_ns);
