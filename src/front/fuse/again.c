@@ -21,7 +21,8 @@
  * time when the request arrives, so the age includes how long the request may be on its way. In a
  * second try, the kernel got them after the first try: fuse_forget_attr has made it ask again, and
  * drop older answers that come late. A change of rights since then is one during the program's
- * call, so the exact age will do.
+ * call, so the exact age will do. But there is no third try. So a second one names the caller's
+ * other groups, and the server can judge by the newest rights.
  *
  * On a mount with the option idmap, the kernel does not tell uid and gid of an open, because they
  * may mean others there. So what not everybody may do is allowed by the second way only: if the
@@ -31,7 +32,9 @@
  * same try, so it counts as a call on the file that the thread has opened last.
  *
  * Limits. Threads outside of the mount's pid namespace all have number 0 and count as one. If
- * the next daemon gets that SETATTR, it judges it as a truncate(2). */
+ * the next daemon gets that SETATTR, it judges it as a truncate(2). A change of rights during a
+ * second try still gives ESTALE if only a capability allows the open, or a group beyond
+ * META_GROUPS_MAX, or if the mount has the option idmap. */
 #include <sys/stat.h>
 
 #include "base/mem.h"

@@ -282,6 +282,8 @@ static may_yield void take_truncate(struct fuse_request *request, const struct f
     if (opened && (client_file_access(opened) & META_WRITES))
         return;
     fuse_idmap_opens(request);
+    if (opened || fuse_is_second_try(request))
+        fuse_owner_opens(request);
     const bool is_meant = opened || (fuse_is_second_try(request) &&
                                      client_is_open(request->front->client, request->head.nodeid));
     request->cred.access = META_WRITES | META_BY_PROGRAM | (is_meant ? META_STAYS : 0);

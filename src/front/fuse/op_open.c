@@ -148,6 +148,8 @@ int fuse_op_open(struct fuse_request *request)
         fuse_caller_call(request) == SYS_ioctl) /* for op_ioctl.c: the program has it open */
         request->cred.access = META_STAYS;
     fuse_idmap_opens(request);
+    if (fuse_is_second_try(request))
+        fuse_owner_opens(request);
     request->cred.judged_age_ns = fuse_judged_age_ns(request);
     const uint64_t judged_ns = env_now_ns() - (request->cred.judged_age_ns - 1);
     result = client_open(request->front->client, &request->cred, request->head.nodeid, &file);

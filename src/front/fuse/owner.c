@@ -417,6 +417,17 @@ void fuse_owner_makes(struct fuse_request *request, uint32_t mode)
     request->cred.group_count = 1;
 }
 
+/* An overlay acts as another user than the thread's. With the option idmap, no user is named. */
+void fuse_owner_opens(struct fuse_request *request)
+{
+    char text[FUSE_CALLER_TEXT];
+    if (request->cred.uid == 0 || !is_believed(request) || !fuse_caller_status(request, text) ||
+        request->head.uid != fuse_status_id(text, "\nUid:"))
+        return;
+    request->cred.groups = request->groups;
+    request->cred.group_count = fuse_caller_groups(request, request->groups);
+}
+
 /* ---- what a change of bytes takes away ------------------------------------------------------- */
 
 static bool loses_group(const void *caller, uint32_t gid)

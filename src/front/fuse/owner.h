@@ -30,6 +30,9 @@ may_yield bool fuse_owner_removes(struct fuse_request *request, int result,
                                   const struct client_place *other);
 /* The request makes an inode with this mode. Servers hear whether the caller is in its group. */
 may_yield void fuse_owner_makes(struct fuse_request *request, uint32_t mode);
+/* The request is judged like an open, and may be its call's last try (again.c). Servers hear of the
+ * caller's other groups. */
+void fuse_owner_opens(struct fuse_request *request);
 
 /* ---- what a change of bytes takes away. Errors as client_setattr. ---- */
 
