@@ -23,6 +23,8 @@
  * C2. A later answer to a request from before the change is valid for no time.
  * C3. The kernel drops what programs are told of a file while a call takes one of its names. That
  *     call has ended when its thread asks again, or ANSWER_LATE_NS after its answer.
+ * C4. No answer shows the time of a write while the kernel may take one from before. It would drop
+ *     ours, and show the older time again until the write has ended.
  *
  * Limits. A visit still brings the count of links (sizes.c). And the kernel misses a name that
  * another mount adds during C3. If that is removed here at once, its count is too low. */
@@ -84,6 +86,17 @@ void fuse_was_read(struct fuse_request *request, struct file_time before)
         fuse_forget_attr(request, ino); /* C1 */
 }
 
+void fuse_times_show(struct fuse_request *request, const struct wire_attr *attr)
+{
+    struct fuse_given *given = given_of(request, attr->ino);
+    const struct file_time old = given->ctime;
+    if (old.ns == 0 || old.ns == attr->ctime.ns || !is_for_others(given, request->head.pid))
+        return;
+    fuse_forget_attr(request, attr->ino);
+    if (given->ctime.ns == old.ns)
+        given->ctime.ns = 0;
+}
+
 void fuse_name_changed(struct fuse_request *request, uint64_t node,
                        const struct client_place *place)
 {
@@ -140,6 +153,8 @@ uint64_t fuse_keep_attr_ns(const struct fuse_request *request, const struct wire
     if (row->ino == attr->ino && keep_ns > 0)
         row->thread = thread != 0 && (row->thread == 0 || row->thread == thread) ? thread : SEVERAL;
     if (keep_ns > 0) {
+        if (given->ctime.ns == 0 || !is_for_others(given, thread))
+            given->ctime = attr->ctime;
         given->thread = is_for_others(given, thread) ? SEVERAL : thread;
         given->ns = env_now_ns();
     }

@@ -20,9 +20,10 @@ struct fuse_changed {
 
 /* Of all inodes with one hash. */
 struct fuse_given {
-    uint64_t ns;      /* when attributes were given last that the kernel may keep, */
-    uint32_t thread;  /* and to whom within ANSWER_LATE_NS before; UINT32_MAX: several */
-    uint64_t read_ns; /* when a read has last moved a time of access */
+    uint64_t ns;            /* when attributes were given last that the kernel may keep, */
+    uint32_t thread;        /* and to whom within ANSWER_LATE_NS before; UINT32_MAX: several */
+    uint64_t read_ns;       /* when a read has last moved a time of access */
+    struct file_time ctime; /* in the oldest one that the kernel may take; 0: there is none */
 };
 
 /* A file of which a call takes a name (C3). */
@@ -49,5 +50,8 @@ void fuse_losing_ends(const struct fuse_request *request, uint64_t ino, int resu
 bool fuse_is_losing_name(const struct fuse_request *request, const struct wire_attr *attr);
 /* The request is answered with these attributes. Returns how long the kernel may keep them. */
 uint64_t fuse_keep_attr_ns(const struct fuse_request *request, const struct wire_attr *attr);
+
+/* Before a question is answered with these attributes of a regular file (C4). */
+may_yield void fuse_times_show(struct fuse_request *request, const struct wire_attr *attr);
 
 #endif

@@ -60,6 +60,8 @@ static may_yield void tell_attr(struct fuse_request *request, bool by_file,
 {
     if (fuse_is_losing_name(request, attr))
         fuse_forget_attr(request, attr->ino);
+    if (!by_file && S_ISREG(attr->mode))
+        fuse_times_show(request, attr);
     if (S_ISDIR(attr->mode))
         fuse_rights_bring(request, attr);
     else if (fuse_tell_size(request, attr) && !by_file)
