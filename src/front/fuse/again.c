@@ -95,10 +95,10 @@ static struct fuse_again *again_find(const struct fuse_request *request)
 void fuse_expect_again(struct fuse_request *request)
 {
     uint32_t opcode = request->head.opcode;
+    /* For an open, the kernel checks the rights first: by the attributes, and by the ACL. */
     if (opcode != FUSE_OPEN && opcode != FUSE_CREATE && opcode != FUSE_SETATTR &&
-        opcode != FUSE_READLINK &&
-        opcode != FUSE_GETATTR) /* for an open: the kernel checks the rights first */
-        return;                 /* the LOOKUP of its second try answers it */
+        opcode != FUSE_READLINK && opcode != FUSE_GETATTR && opcode != FUSE_GETXATTR)
+        return; /* the LOOKUP of its second try answers it */
     *again_place(request) = (struct fuse_again){
         .thread = request->head.pid + 1,
         .since_ns = env_now_ns(),
