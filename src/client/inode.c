@@ -314,6 +314,11 @@ uint64_t client_when_ns(const struct client *client, struct file_time then)
 
 void client_inode_told(struct client_inode *inode, struct file_time mtime)
 {
+    /* The server would take our own change for one that the later write has not known of. */
+    if (mtime.ns != 0 && inode->mtime_lazy.ns > mtime.ns && inode->attr.mtime.ns == mtime.ns) {
+        inode->mtime_change = inode->attr.change;
+        kept_mtime_note(inode);
+    }
     if (mtime.ns == 0 || inode->mtime_lazy.ns != mtime.ns || inode->unsure > 0)
         return; /* there was none; or there is a later one; or more has to go with it */
     known_time_told(inode->client, inode->ino);
