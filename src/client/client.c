@@ -250,7 +250,7 @@ static may_yield void flush_all_fiber(void *arg)
                      (unsigned long long)inode->ino);
         if (inode->unsure > 0) { /* it would be sent again for ever */
             inode->unsure = 0;
-            client_inode_told(inode, inode->mtime_lazy);
+            client_inode_told(inode, inode->mtime_lazy, (struct file_time){0});
         }
         client_inode_put(inode);
     }

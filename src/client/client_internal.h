@@ -236,8 +236,8 @@ may_yield must_check int client_inode_end_writer(struct client_inode *inode);
 /* GROW, with size and flags as in wire_meta.h. begun: of the write that it tells of, or NULL. */
 may_yield must_check int client_inode_grow(struct client_inode *inode, uint64_t size,
                                            const struct client_end *begun, uint32_t flags);
-/* The server has this modification time, or a later one. */
-void client_inode_told(struct client_inode *inode, struct file_time mtime);
+/* The server has this modification time, or a later one. sent: the one in the request, or 0. */
+void client_inode_told(struct client_inode *inode, struct file_time mtime, struct file_time sent);
 /* The present time by the clock of servers. */
 struct file_time client_now(const struct client *client);
 /* When that time was, by env_now_ns. Only its distance from now means something. */

@@ -469,9 +469,33 @@ static void lazy_mtime_body(void)
     CHECK(listed_with_attr(client));
 }
 
+static may_yield void send_late_fiber(void *arg)
+{
+    CHECK(client_inode_send_late(arg) == 0);
+}
+
+/* A write comes while an earlier time is on its way. Servers drop its time unless it has known of
+ * that change (op_set_mtime_late). */
+static void later_mtime_body(void)
+{
+    static const uint8_t bytes[10000];
+    struct client_file *file = create(fake_client(&options), "f");
+    struct client_inode *inode = file->inode;
+    CHECK(write_at(file, 0, bytes, sizeof bytes) == 0 && write_at(file, 0, bytes, 100) == 0);
+    const uint64_t change = fake.inodes[inode->ino].change;
+    fiber_spawn("late", send_late_fiber, inode);
+    fiber_sleep(NS_PER_US);
+    client_inode_lazy_mtime(inode, client_now(inode->client));
+    fiber_sleep(10 * NS_PER_MS);
+    CHECK(fake.inodes[inode->ino].change > change && inode->mtime_lazy.ns != 0);
+    CHECK(inode->mtime_change == fake.inodes[inode->ino].change);
+    CHECK(client_release(file) == 0);
+}
+
 static void lazy_mtime(void **state)
 {
     fake_play(4, lazy_mtime_body);
+    fake_play(4, later_mtime_body);
 }
 
 static may_yield void release_fiber(void *arg)

@@ -127,7 +127,7 @@ static may_yield int send_late(struct client_inode *inode, uint32_t flags)
     if (result != -ERR_CANCELED && result != -EIO)
         inode->unsure -= MIN(unsure, inode->unsure);
     if (result != -ERR_CANCELED)
-        client_inode_told(inode, meta.req.mtime); /* or nobody will ever know */
+        client_inode_told(inode, meta.req.mtime, meta.req.mtime); /* or nobody will ever know */
     if (inode->unsure > 0)
         send_later(inode); /* with its age: others may have set a time since */
     return result;
@@ -297,7 +297,7 @@ int client_inode_grow(struct client_inode *inode, uint64_t size, const struct cl
     struct wire_attr attr;
     int result = meta_call_attr(inode->client, NULL, &meta, &attr);
     if (result != -ERR_CANCELED)
-        client_inode_told(inode, late);
+        client_inode_told(inode, late, meta.req.mtime);
     return result;
 }
 
@@ -312,10 +312,10 @@ uint64_t client_when_ns(const struct client *client, struct file_time then)
     return env_now_ns() - (now.ns > then.ns ? now.ns - then.ns : 0);
 }
 
-void client_inode_told(struct client_inode *inode, struct file_time mtime)
+void client_inode_told(struct client_inode *inode, struct file_time mtime, struct file_time sent)
 {
-    /* The server would take our own change for one that the later write has not known of. */
-    if (mtime.ns != 0 && inode->mtime_lazy.ns > mtime.ns && inode->attr.mtime.ns == mtime.ns) {
+    /* The server would take our own change for one that a later write has not known of. */
+    if (sent.ns != 0 && inode->mtime_lazy.ns > sent.ns && inode->attr.mtime.ns == sent.ns) {
         inode->mtime_change = inode->attr.change;
         kept_mtime_note(inode);
     }
@@ -355,7 +355,7 @@ int client_inode_tell(struct client_inode *inode, uint64_t size, const struct cl
     inode->behind.told_end = size;
     int result = meta_call_attr(inode->client, NULL, &meta, &attr);
     if (result == 0)
-        client_inode_told(inode, late);
+        client_inode_told(inode, late, meta.req.mtime);
     return result;
 }
 

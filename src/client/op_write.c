@@ -33,7 +33,7 @@ int client_write_inline(struct client_inode *inode, uint64_t offset, struct slic
     inode->behind.told_end = MAX(inode->attr.size, offset + data.bytes);
     int result = meta_call_attr(inode->client, NULL, &meta, &attr);
     if (result == 0)
-        client_inode_told(inode, late);
+        client_inode_told(inode, late, meta.req.mtime);
     return result;
 }
 

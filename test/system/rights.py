@@ -3,6 +3,7 @@
 import concurrent.futures
 import ctypes
 import errno
+import itertools
 import multiprocessing
 import os
 import select
@@ -636,6 +637,30 @@ def replaced(a, b):
     check(list(counts) == ["ok"], "a name that is always there can be opened")
 
 
+def disturbed_member(a, b):
+    """A member opens a file whose mode changes all the time, or that is replaced (front/fuse/again.c)."""
+    def make(path):
+        put(path, "for the team", 0o660)
+        os.chown(path, 0, TEAM)
+
+    def replace():
+        make(f"{a}/disturbed.new")
+        os.rename(f"{a}/disturbed.new", f"{a}/disturbed")
+
+    def work():
+        end = time.monotonic() + 2
+        return tries(itertools.takewhile(lambda _: time.monotonic() < end, itertools.repeat(lambda: read_text(f"{b}/disturbed"))))
+    modes = itertools.cycle((0o640, 0o660))
+    make(f"{a}/disturbed")
+    for name, disturb in ("chmod", lambda: os.chmod(f"{a}/disturbed", next(modes))), ("rename", replace):
+        result = as_user(MEMBER, [TEAM], work)
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            counts = pool.submit(result)
+            while not counts.done():
+                disturb()
+        check(list(counts.result()) == ["ok"], f"a member opens beside {name}: {counts.result()}")
+
+
 def replaced_slowly(demo, other):
     """The same while servers stand still in turn. The kernel's second try then takes more than a second."""
     def replace(path):
@@ -757,6 +782,7 @@ def test():
             judged_once(demo, "idmap,nodelegate")
         shared_writes(demo.mnt, other)
         replaced(demo.mnt, other)
+        disturbed_member(demo.mnt, other)
         without_kernel(demo, demo.mnt)
         privilege(demo.mnt)
         times(demo.mnt, other)

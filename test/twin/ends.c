@@ -5,7 +5,8 @@
  * see a zero, SIGBUS or too small a size, unless a cut runs beside it. At the end the file has no
  * zero. A local directory, named twice, passes. Races decide, so no seed repeats a run.
  *
- * usage: ends SECONDS DIRECTORY DIRECTORY */
+ * usage: ends SECONDS DIRECTORY DIRECTORY [times]
+ * times: no process may see a time of the file go back, either. */
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
@@ -53,9 +54,11 @@ struct worker {
     uint32_t calls_per_open; /* on average */
     uint32_t pause_us;       /* at most */
     int fd;
-    uint64_t state; /* of the file when the call began */
+    struct stat seen; /* by its last fstat */
+    uint64_t state;   /* of the file when the call began */
 };
 
+static bool judges_times;
 static sigjmp_buf on_bus;
 static uint8_t bytes[READ_BYTES];
 
@@ -110,10 +113,21 @@ static void expect_size(const struct worker *worker, uint64_t size)
         continue;
 }
 
-static uint64_t size_of(const struct worker *worker)
+static void expect_later(const struct worker *worker, struct timespec now, struct timespec then,
+                         const char *what)
+{
+    const int64_t back_ns = (then.tv_sec - now.tv_sec) * 1000000000 + then.tv_nsec - now.tv_nsec;
+    if (back_ns > 0 && judges_times)
+        fail(worker, what, back_ns);
+}
+
+static uint64_t size_of(struct worker *worker)
 {
     struct stat status;
     must(worker, fstat(worker->fd, &status));
+    expect_later(worker, status.st_mtim, worker->seen.st_mtim, "mtime has gone back by ns:");
+    expect_later(worker, status.st_ctim, worker->seen.st_ctim, "ctime has gone back by ns:");
+    worker->seen = status;
     expect_size(worker, (uint64_t)status.st_size);
     return (uint64_t)status.st_size;
 }
@@ -299,8 +313,9 @@ int main(int argc, char **argv)
     uint64_t calls = 0, files = 0, failures = 0;
     struct file *file =
         mmap(NULL, sizeof *file, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
-    if (argc != 2 + MOUNTS || atof(argv[1]) <= 0 || file == MAP_FAILED) {
-        fputs("usage: ends SECONDS DIRECTORY DIRECTORY\n", stderr);
+    judges_times = argc == 3 + MOUNTS && strcmp(argv[2 + MOUNTS], "times") == 0;
+    if (argc != 2 + MOUNTS + judges_times || atof(argv[1]) <= 0 || file == MAP_FAILED) {
+        fputs("usage: ends SECONDS DIRECTORY DIRECTORY [times]\n", stderr);
         return 64;
     }
     random_init(&random, now_us());

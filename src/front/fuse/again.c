@@ -172,15 +172,17 @@ static struct fuse_opener *opener_of(const struct fuse_request *request)
 
 void fuse_opener_note(const struct fuse_request *request, uint64_t fh, uint64_t judged_ns)
 {
-    *opener_of(request) = (struct fuse_opener){request->head.pid + 1, fh, judged_ns};
+    *opener_of(request) =
+        (struct fuse_opener){request->head.pid + 1, request->head.uid, fh, judged_ns};
 }
 
 struct client_file *fuse_opener_take(const struct fuse_request *request, uint64_t *ret_judged_ns)
 {
     struct fuse_opener *opener = opener_of(request);
-    struct client_file *file = opener->thread == request->head.pid + 1
-                                   ? fuse_handle_find(&request->front->handles, opener->fh)
-                                   : NULL;
+    struct client_file *file =
+        opener->thread == request->head.pid + 1 && opener->uid == request->head.uid
+            ? fuse_handle_find(&request->front->handles, opener->fh)
+            : NULL;
     if (!file || client_file_ino(file) != request->head.nodeid)
         return NULL;
     opener->thread = 0;

@@ -30,6 +30,7 @@ struct fuse_held {
 /* The file that a thread has opened last. */
 struct fuse_opener {
     uint32_t thread; /* its number + 1; 0: free */
+    uint32_t uid;    /* threads that all have number 0 may be of several users */
     uint64_t fh;
     uint64_t judged_ns; /* the kernel's attributes were not older then */
 };

@@ -278,10 +278,10 @@ static may_yield void take_empty_chown(const struct fuse_request *request,
 static may_yield void take_truncate(struct fuse_request *request, const struct fuse_setattr_in *in)
 {
     uint64_t judged_ns = 0;
-    const struct client_file *opened = in->size == 0 ? fuse_opener_take(request, &judged_ns) : NULL;
-    if (opened && fuse_caller_call(request) == SYS_truncate)
-        opened = NULL;
-    if (opened && (client_file_access(opened) & META_WRITES))
+    const struct client_file *file = in->size == 0 ? fuse_opener_take(request, &judged_ns) : NULL;
+    const bool may_write = file && (client_file_access(file) & META_WRITES);
+    const bool opened = file && fuse_caller_call(request) != SYS_truncate;
+    if (opened && may_write)
         return;
     fuse_idmap_opens(request);
     if (opened || fuse_is_second_try(request))
