@@ -314,6 +314,7 @@ X(CLIENT_RECALL_OVERTAKES, "client-behind", 1, "one of two recalls of pages is a
 X(CLIENT_HOLE_UNLATCHED, "sizes", 1, "others write into a hole that the kernel has yet to zero")
 X(CLIENT_MIXES_AT_ONCE, "client-behind", 1, "a drop waits for a page that waits for its recall")
 X(CLIENT_MIXES_UNHELD, "sizes", 4, "an open for writing lets a read wait for its own recall")
+X(CLIENT_DROP_SILENT, "sizes", 1, "a mount is fenced while it writes a mapping back")
 X(CLIENT_REOPENED_ENDS, "client-behind", 1, "a close ends the lease under the next open")
 X(META_STRAYS_KEPT, "strays", 1, "bytes whose size a cold start has lost show in a gap")
 X(META_STRAYS_UNANNOUNCED, "strays", 4, "a cut of strays that fails halfway takes an append")

@@ -89,6 +89,9 @@
  * H25. Once the file is open for reading and writing, reads need the write lease. That may wait for
  *     a recall of the readers' pages, and the recall for such a read. So if readers have pages, or
  *     some are being dropped, the first such open gets the lease before it counts (H5).
+ * H26. A drop may wait for a writeback, and that for a truncation, which may wait for servers. So a
+ *     recall of a lease that is ours alone says that it is busy meanwhile. It counts as being served
+ *     until the drop has ended. A fence would let others miss what programs have stored.
  *
  * Limits. A recall of pages answers after CLIENT_PAGES_NS at the latest; one of the write lease
  * says after BUSY_NS that it is still at work. */
@@ -663,6 +666,31 @@ static bool only_ships_again(const struct client_inode *inode)
     return inode->behind.ships && held->users == 1 && held->agains > 0;
 }
 
+static may_yield void recall_drop_fiber(void *arg)
+{
+    struct client_inode *inode = arg;
+    inode->client->forget(inode->client->forget_context, inode->ino, (struct slice){0}, true);
+    inode->held.drops_for_writer = false;
+    waitq_wake_all(&inode->held.wait);
+    inode->held.recalls--;
+    client_inode_put(inode);
+}
+
+/* H26. False: the pages are not gone after BUSY_NS. */
+static may_yield bool drop_for_writer(struct client_inode *inode)
+{
+    const uint64_t deadline_ns = env_now_ns() + BUSY_NS;
+    struct client_held *held = &inode->held;
+    if (!held->drops_for_writer) {
+        held->drops_for_writer = true;
+        held->recalls++;
+        fiber_spawn("client-drop", recall_drop_fiber, client_inode_get(inode));
+    }
+    while (held->drops_for_writer && waitq_wait(&held->wait, deadline_ns) == 0)
+        continue;
+    return !held->drops_for_writer;
+}
+
 int held_recall(struct client_inode *inode, const struct wire_recall_req *req)
 {
     struct client *client = inode->client;
@@ -678,8 +706,15 @@ int held_recall(struct client_inode *inode, const struct wire_recall_req *req)
     held->page_recalls += !writer;
     waitq_wake_all(&held->wait); /* H13 */
     behind_hurry(inode);
-    if (client->forget && has_pages(inode, writer))
+    const bool drops = client->forget && has_pages(inode, writer);
+    if (drops && writer && held->writer == CLIENT_WRITES_ALONE && !PLANT(CLIENT_DROP_SILENT)) {
+        if (!drop_for_writer(inode)) {
+            held->recalls--;
+            return -ERR_BUSY;
+        }
+    } else if (drops) {
         client->forget(client->forget_context, inode->ino, (struct slice){0}, true);
+    }
     bool drained = drain(inode, writer, deadline_ns);
     int result = -ERR_BUSY;
     if (drained || !writer || only_ships_again(inode)) {

@@ -28,10 +28,11 @@ struct client_held {
     bool shrank;         /* an adapter may take it for longer than it is (K7, too) */
     bool paged;          /* client_pages_read */
     bool latched;        /* client_latch */
-    uint32_t lent;       /* those of the users that are the adapter's */
-    uint32_t sheds;      /* drops of pages that were good without the write lease */
-    uint32_t postponed;  /* recalls that wait for the end of our turn */
-    uint32_t recalls;    /* being served; */
+    bool drops_for_writer; /* pages, for a recall of the write lease */
+    uint32_t lent;         /* those of the users that are the adapter's */
+    uint32_t sheds;        /* drops of pages that were good without the write lease */
+    uint32_t postponed;    /* recalls that wait for the end of our turn */
+    uint32_t recalls;      /* being served; */
     uint32_t page_recalls; /* of them, those of pages, */
     uint32_t drains;       /* those that let nobody begin to use it, */
     uint32_t ends;         /* and those about to be answered: nobody uses it any more */

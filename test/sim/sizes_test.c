@@ -18,13 +18,14 @@
 #include "cluster.h"
 #include "kernel.h"
 
-enum { SEEDS = 4, NODES = 3, MOUNTS = 3, PROGRAMS = 3 * MOUNTS, FILES = 30 };
+enum { SEEDS = 4, NODES = 3, MOUNTS = 3, PROGRAMS = 3 * MOUNTS, FILES = 31 };
 enum { CELLS = KERNEL_PAGES * KERNEL_PAGE_BYTES / CELL_BYTES, NEAR = 4, CUTS = 8, NONE = CELLS };
 enum { NO_PROCESS = 1 << 30 };    /* numbers of threads: the daemon finds none of them in /proc */
 enum { ADDERS = 4 };              /* scenes: by either call, with the write lease and without */
 enum { PUNCHERS = ADDERS + 4 };   /* holes: by either open, in the inode and in an object */
 enum { WRITERS = PUNCHERS + 1 };  /* a cut beside a write */
-enum { SCENES = WRITERS + 1 };    /* an open beside a recall */
+enum { OPENERS = WRITERS + 1 };   /* an open beside a recall */
+enum { SCENES = OPENERS + 1 };    /* a slow writeback */
 #define STUCK_NS (4 * NS_PER_S)   /* below ENDED_NS of latch.c */
 #define SHORT_NS (50 * NS_PER_MS) /* short_read.c may give up then */
 #define STEP_NS  (400 * NS_PER_MS)
@@ -393,6 +394,33 @@ static void late_opener_fiber(void *arg)
     program->done = true;
 }
 
+/* H26 in client/held.c. A program has stored into a mapping, and another mount reads. The drop that
+ * writes the page back takes longer than servers wait for a silent mount. */
+static void late_drop_fiber(void *arg)
+{
+    struct program *program = arg;
+    struct run *run = program->run;
+    struct kernel *kernel = run->kernels[program->mount];
+    const bool stores = program == &run->programs[0], reads = program == &run->programs[1];
+    const uint64_t began_ns = env_now_ns();
+    fiber_set_work(&program->thread);
+    CHECK(kernel_open(kernel, run->file.ino, stores ? O_RDWR : O_RDONLY, &program->file));
+    fiber_sleep_until(began_ns + (stores ? 1 : 2) * STEP_NS);
+    if (stores) {
+        program->own = 0;
+        change(program, false);
+        change(program, true);
+        kernel_stall_drops(kernel, 6 * STEP_NS);
+        fiber_sleep_until(began_ns + 3 * STEP_NS);
+        kernel_stall_drops(kernel, 0);
+    } else if (reads) {
+        look(program, 0, false);
+    }
+    fiber_sleep_until(began_ns + 10 * STEP_NS);
+    CHECK(run->failed ? 0 : kernel_close(program->file));
+    program->done = true;
+}
+
 static void make_fiber(void *arg)
 {
     struct program *program = arg;
@@ -472,7 +500,8 @@ static bool run_seed(uint64_t seed, bool asked)
                     run->files <= ADDERS     ? late_adder_fiber
                     : run->files <= PUNCHERS ? late_puncher_fiber
                     : run->files <= WRITERS  ? late_writer_fiber
-                                             : late_opener_fiber);
+                    : run->files <= OPENERS  ? late_opener_fiber
+                                             : late_drop_fiber);
         else
             perform(run, PROGRAMS, run->hosts, program_fiber);
         perform(run, MOUNTS, run->hosts, verify_fiber);
