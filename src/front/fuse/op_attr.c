@@ -35,7 +35,7 @@ static may_yield int ask_once(struct fuse_request *request, bool by_file,
 }
 
 /* Returns when no pages are being dropped. The kernel may have heard of a newer size meanwhile
- * (G2 in sizes.c). */
+ * (G2 in sizes.c). So the caller must not wait before it tells the size. */
 static may_yield int ask_attr(struct fuse_request *request, bool by_file,
                               struct wire_attr *ret_attr)
 {
@@ -46,6 +46,10 @@ static may_yield int ask_attr(struct fuse_request *request, bool by_file,
         const int result = ask_once(request, by_file, ret_attr);
         if (result < 0)
             return result;
+        if (fuse_is_losing_name(request, ret_attr))
+            fuse_forget_attr(request, ret_attr->ino);
+        if (!by_file && S_ISREG(ret_attr->mode))
+            fuse_times_show(request, ret_attr);
         fuse_await_drops(front, ret_attr->ino);
         const uint64_t now = fuse_kernel_size(front, request->head.nodeid);
         const bool is_old =
@@ -58,10 +62,6 @@ static may_yield int ask_attr(struct fuse_request *request, bool by_file,
 static may_yield void tell_attr(struct fuse_request *request, bool by_file,
                                 const struct wire_attr *attr)
 {
-    if (fuse_is_losing_name(request, attr))
-        fuse_forget_attr(request, attr->ino);
-    if (!by_file && S_ISREG(attr->mode))
-        fuse_times_show(request, attr);
     if (S_ISDIR(attr->mode))
         fuse_rights_bring(request, attr);
     else if (fuse_tell_size(request, attr) && !by_file)

@@ -131,8 +131,8 @@ uint64_t fuse_silence_await(struct fuse_request *request)
     while (!map_client_view(map) && !request->patience.dropped) {
         const uint64_t silent_ns = silence_note(front, true), now_ns = env_now_ns();
         const uint64_t proof_ns = locks ? timeout_ns : MIN(REACH_NS, timeout_ns); /* S5, S2 */
-        const uint64_t end_ns = MAX(MAX(request->since_ns + timeout_ns, silent_ns + proof_ns),
-                                    front->resumed_ns + CONNECT_NS); /* S3 */
+        const uint64_t over_ns = MAX(request->since_ns + timeout_ns, silent_ns + proof_ns);
+        const uint64_t end_ns = MAX(over_ns, front->resumed_ns + CONNECT_NS); /* S3 */
         if (now_ns >= end_ns)
             return request->since_ns;
         if (map_client_wait_newer(map, 0, MIN(end_ns, now_ns + STEP_NS)) != -ERR_TIMED_OUT)
