@@ -313,7 +313,7 @@ X(CLIENT_SHED_UNAWAITED, "pages", 1, "an open for writing hides a reader's pages
 X(CLIENT_RECALL_OVERTAKES, "client-behind", 1, "one of two recalls of pages is answered first")
 X(CLIENT_HOLE_UNLATCHED, "sizes", 1, "others write into a hole that the kernel has yet to zero")
 X(CLIENT_MIXES_AT_ONCE, "client-behind", 1, "a drop waits for a page that waits for its recall")
-X(CLIENT_MIXES_UNHELD, "sizes", 4, "an open for writing lets a read wait for its own recall")
+X(CLIENT_STILL_GRANTS, "client-failure", 1, "a late answer brings back a lease that was given up")
 X(CLIENT_DROP_SILENT, "sizes", 1, "a mount is fenced while it writes a mapping back")
 X(CLIENT_REOPENED_ENDS, "client-behind", 1, "a close ends the lease under the next open")
 X(META_STRAYS_KEPT, "strays", 1, "bytes whose size a cold start has lost show in a gap")

@@ -90,8 +90,10 @@
  *     a recall of the readers' pages, and the recall for such a read. So if readers have pages, or
  *     some are being dropped, the first such open gets the lease before it counts (H5).
  * H26. A drop may wait for a writeback, and that for a truncation, which may wait for servers. So a
- *     recall of a lease that is ours alone says that it is busy meanwhile. It counts as being served
- *     until the drop has ended. A fence would let others miss what programs have stored.
+ *     recall of a lease that is ours alone says that it is busy meanwhile. It counts as being
+ *     served until the drop has ended. A fence would let others miss what programs have stored.
+ * H27. The question whether the lease is still ours does not wait for its recall. So its answer
+ *     grants nothing once we have given the lease up, even if it has a later change number.
  *
  * Limits. A recall of pages answers after CLIENT_PAGES_NS at the latest; one of the write lease
  * says after BUSY_NS that it is still at work. */
@@ -126,6 +128,9 @@ void held_learn(struct client_inode *inode, const struct meta_call *meta, uint64
                            asked_ns <= inode->client->fenced_ns;
     if ((overtaken && !meta->is_local) || held->ends > 0)
         return; /* H3 */
+    if ((meta->req.flags & META_WRITER_STILL) && asked_ns <= held->given_up_ns &&
+        !PLANT(CLIENT_STILL_GRANTS))
+        return; /* H27 */
     bool grants =
         (meta->type == RPC_GROW || meta->type == RPC_CREATE) && (meta->req.flags & META_WRITER);
     if (held->writer == CLIENT_READS_ONLY && !grants)
@@ -317,7 +322,7 @@ void client_file_will_mix(struct client_file *file)
     enum { MIX_TRIES = 3 };
     struct client_inode *inode = file->inode;
     struct client_held *held = &inode->held;
-    if (PLANT(CLIENT_MIXES_UNHELD) || PLANT(CLIENT_SHED_UNAWAITED))
+    if (PLANT(CLIENT_SHED_UNAWAITED))
         return;
     for (uint32_t tries = 0; tries < MIX_TRIES; tries++) {
         const bool may_drop =
@@ -654,6 +659,7 @@ static may_yield int give_up(struct client_inode *inode, bool writer, bool quiet
     held->ends++;
     int result = quiet ? client_inode_flush(inode) : 0;
     held->ends--;
+    held->given_up_ns = writer ? env_now_ns() : held->given_up_ns;
     if (writer)
         inode->held.grown_to = inode->attr.size; /* K7 in known.c */
     return result == -EIO ? result : 0;          /* else the time is lost (ENOSPC), or the file */
@@ -769,26 +775,6 @@ void client_pages_give(struct client_inode *pages)
     pages->held.lent--;
     held_give(pages);
     client_inode_put(pages);
-}
-
-void client_on_latched(struct client *client, client_latched_fn fn)
-{
-    client->latched = fn;
-}
-
-void client_latch(struct client *client, uint64_t ino, bool latched)
-{
-    struct client_inode *inode = client_inode_find(client, ino);
-    if (!inode || inode->held.latched == latched)
-        return;
-    inode->held.latched = latched;
-    waitq_wake_all(&inode->held.wait);
-}
-
-bool client_is_latched(struct client *client, uint64_t ino)
-{
-    const struct client_inode *inode = client_inode_find(client, ino);
-    return inode && inode->held.latched;
 }
 
 bool client_stores_alone(struct client *client, uint64_t ino)

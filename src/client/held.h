@@ -29,6 +29,7 @@ struct client_held {
     bool paged;          /* client_pages_read */
     bool latched;        /* client_latch */
     bool drops_for_writer; /* pages, for a recall of the write lease */
+    uint64_t given_up_ns;  /* when a recall last took the write lease */
     uint32_t lent;         /* those of the users that are the adapter's */
     uint32_t sheds;        /* drops of pages that were good without the write lease */
     uint32_t postponed;    /* recalls that wait for the end of our turn */

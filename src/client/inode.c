@@ -76,6 +76,26 @@ void client_inode_put(struct client_inode *inode)
         client_inode_free(inode);
 }
 
+void client_on_latched(struct client *client, client_latched_fn fn)
+{
+    client->latched = fn;
+}
+
+void client_latch(struct client *client, uint64_t ino, bool latched)
+{
+    struct client_inode *inode = client_inode_find(client, ino);
+    if (!inode || inode->held.latched == latched)
+        return;
+    inode->held.latched = latched;
+    waitq_wake_all(&inode->held.wait);
+}
+
+bool client_is_latched(struct client *client, uint64_t ino)
+{
+    const struct client_inode *inode = client_inode_find(client, ino);
+    return inode && inode->held.latched;
+}
+
 const struct map_group *client_inode_home(const struct client_inode *inode)
 {
     const struct map_view *view = map_client_view(inode->client->map);

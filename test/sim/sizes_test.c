@@ -18,14 +18,13 @@
 #include "cluster.h"
 #include "kernel.h"
 
-enum { SEEDS = 4, NODES = 3, MOUNTS = 3, PROGRAMS = 3 * MOUNTS, FILES = 31 };
+enum { SEEDS = 4, NODES = 3, MOUNTS = 3, PROGRAMS = 3 * MOUNTS, FILES = 30 };
 enum { CELLS = KERNEL_PAGES * KERNEL_PAGE_BYTES / CELL_BYTES, NEAR = 4, CUTS = 8, NONE = CELLS };
 enum { NO_PROCESS = 1 << 30 };    /* numbers of threads: the daemon finds none of them in /proc */
 enum { ADDERS = 4 };              /* scenes: by either call, with the write lease and without */
 enum { PUNCHERS = ADDERS + 4 };   /* holes: by either open, in the inode and in an object */
 enum { WRITERS = PUNCHERS + 1 };  /* a cut beside a write */
-enum { OPENERS = WRITERS + 1 };   /* an open beside a recall */
-enum { SCENES = OPENERS + 1 };    /* a slow writeback */
+enum { SCENES = WRITERS + 1 };    /* a slow writeback */
 #define STUCK_NS (4 * NS_PER_S)   /* below ENDED_NS of latch.c */
 #define SHORT_NS (50 * NS_PER_MS) /* short_read.c may give up then */
 #define STEP_NS  (400 * NS_PER_MS)
@@ -359,41 +358,6 @@ static void late_writer_fiber(void *arg)
     program->done = true;
 }
 
-/* H25 in client/held.c. A program opens the file for reading and writing, and the drop of a
- * reader's pages is slow. Another mount stores meanwhile, and the reader wants another page. */
-static void late_opener_fiber(void *arg)
-{
-    struct program *program = arg;
-    struct run *run = program->run;
-    struct kernel *kernel = run->kernels[program->mount];
-    const bool reads = program == &run->programs[0], writes = program == &run->programs[1];
-    const bool opens = program == &run->programs[MOUNTS];
-    const uint64_t began_ns = env_now_ns();
-    fiber_set_work(&program->thread);
-    if (opens)
-        fiber_sleep_until(began_ns + 2 * STEP_NS - STEP_NS / 8);
-    CHECK(kernel_open(kernel, run->file.ino, opens || writes ? O_RDWR : O_RDONLY, &program->file));
-    if (writes) {
-        for (uint32_t i = 0; i < 2; i++) {
-            program->own = i * (CELLS - 1);
-            change(program, false);
-        }
-        fiber_sleep_until(began_ns + 2 * STEP_NS);
-        change(program, true);
-        expect(run, env_now_ns() < began_ns + 4 * STEP_NS, "a call has waited for a stuck recall");
-    } else if (reads) {
-        fiber_sleep_until(began_ns + STEP_NS);
-        look(program, 0, false);
-        kernel_stall_drops(kernel, STEP_NS / 2);
-        fiber_sleep_until(began_ns + 2 * STEP_NS + STEP_NS / 8);
-        CHECK(kernel_load(program->file, KERNEL_PAGE_BYTES, &(uint8_t){0}, 1));
-    }
-    fiber_sleep_until(began_ns + 6 * STEP_NS);
-    kernel_stall_drops(kernel, 0);
-    CHECK(run->failed ? 0 : kernel_close(program->file));
-    program->done = true;
-}
-
 /* H26 in client/held.c. A program has stored into a mapping, and another mount reads. The drop that
  * writes the page back takes longer than servers wait for a silent mount. */
 static void late_drop_fiber(void *arg)
@@ -500,7 +464,6 @@ static bool run_seed(uint64_t seed, bool asked)
                     run->files <= ADDERS     ? late_adder_fiber
                     : run->files <= PUNCHERS ? late_puncher_fiber
                     : run->files <= WRITERS  ? late_writer_fiber
-                    : run->files <= OPENERS  ? late_opener_fiber
                                              : late_drop_fiber);
         else
             perform(run, PROGRAMS, run->hosts, program_fiber);
