@@ -374,8 +374,7 @@ int fuse_op_write(struct fuse_request *request)
     if (!(in.write_flags & FUSE_WRITE_CACHE))
         fuse_latch_passed(request, request->head.nodeid);
     list_init(&passage.link);
-    if (!is_direct(file, &in) ||
-        ((leaves_pages(file, &in) || client_file_is_mixed(file)) && !(in.flags & O_APPEND)))
+    if (!is_direct(file, &in) || !(in.flags & O_APPEND)) /* pages may come while it waits */
         fuse_passage_begin(request, &passage,
                            in.write_flags & FUSE_WRITE_CACHE ? FUSE_PASS_WRITEBACK
                            : is_direct(file, &in)            ? FUSE_PASS_DIRECT

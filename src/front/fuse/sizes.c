@@ -169,6 +169,12 @@ uint64_t fuse_kernel_size(struct fuse_front *front, uint64_t ino)
     return size->ino == ino ? size->size : 0;
 }
 
+uint64_t fuse_sure_size(struct fuse_front *front, uint64_t ino)
+{
+    const struct fuse_size *size = size_row(front, ino);
+    return size->ino != ino ? 0 : size->growth.to ? size->growth.from : size->size;
+}
+
 /* May the kernel still drop an answer that made the file longer? */
 static bool is_under_way(const struct fuse_size *size)
 {

@@ -39,6 +39,8 @@ void fuse_note_end(struct fuse_front *front, uint64_t ino, uint64_t end);
 void fuse_note_written(struct fuse_front *front, uint64_t ino, uint64_t end);
 /* The size that the kernel has, or is being told. 0 also if that is not known. */
 uint64_t fuse_kernel_size(struct fuse_front *front, uint64_t ino);
+/* The same, without a growth that is under way. */
+uint64_t fuse_sure_size(struct fuse_front *front, uint64_t ino);
 /* The field `zeroed` of the file's row (T9 in tail.c). NULL: the file has no row. */
 uint64_t *fuse_size_zeroed(struct fuse_front *front, uint64_t ino);
 /* Was the last size that of fuse_note_size? The thread that has asked may still set it. */

@@ -288,7 +288,7 @@ int fuse_tail_before_cut(struct fuse_request *request, uint64_t size, struct fus
 /* zeroed_to: the kernel zeroes from its size to there. */
 static bool is_told(struct fuse_request *request, uint64_t ino, uint64_t zeroed_to)
 {
-    if (zeroed_to <= fuse_kernel_size(request->front, ino))
+    if (zeroed_to <= fuse_sure_size(request->front, ino))
         return true;
     if (!client_stores_alone(request->front->client, ino))
         return PLANT(FUSE_ADDED_UNTOLD);
@@ -300,7 +300,7 @@ bool fuse_tail_after_cut(struct fuse_request *request, const struct wire_attr *a
 {
     struct fuse_front *front = request->front;
     const bool grown = client_has_grown(front->client, attr->ino);
-    if (attr->size == 0 || (grown ? attr->size <= fuse_kernel_size(front, attr->ino)
+    if (attr->size == 0 || (grown ? attr->size <= fuse_sure_size(front, attr->ino)
                                   : is_told(request, attr->ino, attr->size)))
         return false;
     fuse_store_size(request, attr, false);
