@@ -11,7 +11,7 @@
  * Way. A row has the size that the kernel was told last. A greater size goes by a store (notify.c).
  * Before the kernel forgets, it is told the size of the last answer so. If others have made an open
  * file longer, the store comes before the answer. What this mount writes, the kernel counts itself,
- * so a mount that is alone sends none. If the file was not open when it grew, the store comes
+ * so a thread that is alone needs none (G5). If the file was not open when it grew, the store comes
  * before the answer to its first open.
  *
  * A kernel that drops an answer checks rights by what it had before, however old that is. A store
