@@ -375,7 +375,7 @@ static void late_drop_fiber(void *arg)
         change(program, false);
         change(program, true);
         kernel_stall_drops(kernel, 6 * STEP_NS);
-        fiber_sleep_until(began_ns + 3 * STEP_NS);
+        fiber_sleep_until(began_ns + 7 * STEP_NS); /* a fence would bring another drop */
         kernel_stall_drops(kernel, 0);
     } else if (reads) {
         look(program, 0, false);
