@@ -257,7 +257,8 @@ static may_yield void drop_misplaced(struct fuse_request *request, const struct 
         fuse_forget_pages(request, request->head.nodeid, in->offset, (uint32_t)(end - in->offset));
 }
 
-/* drop: answers about the file wait until the caller ends it. It may not have begun. */
+/* Begins the drop if the write leaves pages behind, or makes the file longer. Answers about the
+ * file wait until the caller ends it. */
 static may_yield int write_data(struct fuse_request *request, struct client_file *file,
                                 struct fuse_write_in *in, struct buf_slice data,
                                 struct fuse_drop *drop)

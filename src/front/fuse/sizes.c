@@ -34,7 +34,8 @@
  *     would map what stat(2) has told, and get SIGBUS. And a writeback zeroes the last page behind
  *     the kernel's size, though a READ has just brought bytes there. That READ has the page locked,
  *     so no old one is in the way of the growth.
- * G6. Nothing else sends a size while the pages go that are to be gone before it.
+ * G6. A growth drops the old pages before it sends its size. Nothing else sends a size meanwhile,
+ *     except a READ of G5 and a verb that has the inode's lock.
  *
  * Crash. The next daemon has no rows of sizes, and other files may displace a row. The client then
  * says whether an open file may have been cut (K7 in client/known.c).
@@ -248,7 +249,7 @@ void fuse_push_size(struct fuse_front *front, uint64_t ino)
         store_size(front, ino, size->size);
 }
 
-/* may_shrink: if a cut comes while the pages go, its size is sent (G2). */
+/* may_shrink: a cut may come while the pages go. The cut's size is sent then (G2). */
 static may_yield void bring_growth(struct fuse_request *request, const struct wire_attr *attr,
                                    bool drops, bool may_shrink)
 {

@@ -15,7 +15,7 @@
  * *overtaken*, and we put its bytes into the pages ourselves (FUSE_NOTIFY_STORE). A drop would not
  * do: it writes such a page back first. A direct write beside pages always counts as overtaken:
  * Linux drops them only once, before the first of its WRITEs. We drop them again (op_file.c), so it
- * needs O1 and O2 only.
+ * needs O1 and O2 only. Pages may come while it waits, so each direct write but an append counts.
  *
  * Invariants.
  * O1. An overtaken WRITE goes to the client after the writebacks that came before it.
