@@ -348,8 +348,13 @@ void client_inode_told(struct client_inode *inode, struct file_time mtime, struc
 
 struct file_time client_inode_seen(const struct client_inode *inode, const struct client_end *end)
 {
-    bool later = end->mtime.ns && inode->mtime_lazy.ns > end->mtime.ns;
-    return later ? inode->mtime_lazy : end->mtime;
+    if (end->mtime.ns == 0)
+        return end->mtime;
+    /* An earlier request may have had the time of a later write. utimes may have set any time. */
+    const struct file_time told = inode->attr.mtime;
+    const bool counts = told.ns <= client_now(inode->client).ns;
+    const uint64_t shown_ns = MAX(inode->mtime_lazy.ns, counts ? told.ns : 0);
+    return (struct file_time){MAX(end->mtime.ns, shown_ns)};
 }
 
 int client_inode_tell(struct client_inode *inode, uint64_t size, const struct client_end *end,

@@ -230,6 +230,8 @@ may_yield must_check int op_drop_capability(struct meta_op *op, struct meta_txn 
 must_check int op_touch_dir(struct meta_op *op, struct txn_inode *dir, int names, int subdirs);
 /* Set mtime. */
 void op_set_mtime(const struct meta_op *op, struct disk_inode *row, struct file_time mtime);
+/* Set mtime to the time of the request's write. It goes back only from a time that is to come. */
+void op_set_mtime_written(const struct meta_op *op, struct disk_inode *row);
 /* Set mtime to the time of a write that the request reports late, unless mtime already stands for a
  * later event. The order of events counts, not that of messages. The write was later if the writer
  * knew of the other event, or else by the clock. */

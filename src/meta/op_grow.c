@@ -117,7 +117,7 @@ may_yield int op_grow(struct meta_op *op, struct meta_txn *txn)
     if (op->req->mtime.ns != 0 && op->req->age_ns != 0)
         op_set_mtime_late(op, &inode->row);
     else if (op->req->mtime.ns != 0)
-        op_set_mtime(op, &inode->row, op->req->mtime);
+        op_set_mtime_written(op, &inode->row);
     if (op->req->mtime.ns != 0)
         op_touch_then(op, inode);
     else if (!is_plain(op->req))

@@ -87,6 +87,16 @@ void op_set_mtime(const struct meta_op *op, struct disk_inode *row, struct file_
     row->modified_at = op->now;
 }
 
+/* The holder of a write lease knows the row's time, and programs may have seen his own. Another
+ * writer's request may have waited for a later write. utimes may have set a time to come. */
+void op_set_mtime_written(const struct meta_op *op, struct disk_inode *row)
+{
+    const struct wire_meta_req *req = op->req;
+    const bool overtaken =
+        row->writer != req->session && req->mtime.ns < row->mtime.ns && row->mtime.ns <= op->now.ns;
+    op_set_mtime(op, row, req->mtime.ns == 0 || overtaken ? op->now : req->mtime);
+}
+
 void op_set_mtime_late(const struct meta_op *op, struct disk_inode *row)
 {
     const struct wire_meta_req *req = op->req;
@@ -94,13 +104,15 @@ void op_set_mtime_late(const struct meta_op *op, struct disk_inode *row)
     bool knew = req->offset >= row->modified;
     if (!knew && when.ns < row->modified_at.ns + AGE_ERROR_NS && !PLANT(META_LATE_MTIME))
         return;
-    op_set_mtime(op, row, req->mtime);
+    op_set_mtime_written(op, row);
     row->modified_at = when;
 }
 
 void op_touch_then(struct meta_op *op, struct txn_inode *inode)
 {
     uint64_t ctime_ns = MAX(inode->row.ctime.ns, op->req->mtime.ns);
+    if (inode->row.mtime.ns == op->now.ns)
+        ctime_ns = MAX(ctime_ns, op->now.ns);
     op_touch(op, inode);
     inode->row.ctime.ns = ctime_ns;
 }

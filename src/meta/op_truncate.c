@@ -209,7 +209,7 @@ may_yield int op_inline_write(struct meta_op *op, struct meta_txn *txn)
     inode->row.flags |= DISK_INODE_FILLED;
     writer_changes(inode);
     inode->marks |= FEED_BIT(FEED_DATA);
-    op_set_mtime(op, &inode->row, op->req->mtime.ns ? op->req->mtime : op->now);
+    op_set_mtime_written(op, &inode->row);
     if (op->req->mtime.ns)
         op_touch_then(op, inode);
     else
