@@ -9,8 +9,8 @@
  * The primary changes between any two steps, and the next one has the rows.
  * Time. A tick ends each write lease that a mount had asked for before it.
  * Left out. Pages are recalled in one step, and the next primary knows who has them (writer.pml).
- * The fence (fence.pml). L4 and L8, which are about waits. A lease that is prolonged beside a
- * recall. Cold starts.
+ * The fence (fence.pml). L4 and L8, and a lease that is prolonged beside a recall: held.pml has
+ * them for a lease that is not shared. Cold starts.
  *
  * Properties.
  *  P1 While a mount writes, no other one has pages.                              (write)

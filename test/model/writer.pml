@@ -8,10 +8,10 @@
  * Time. A TICK ends each lease that a mount had asked for before it. Then the primary may take the
  * write lease from a holder who has not answered. What he had kept back does not count any more.
  * Left out. The fence that stops such a holder's late writes (fence.pml). Shared write leases
- * (sharer.pml). L4 and L8 of writer.c. A holder who prolongs his lease, gives it up by
- * himself, or has a lease on the attributes, too. Changes of A's own: it believes their answers
- * after a recall, if they know of a later change (K6). A wait between the read of the row and the
- * look of E11.
+ * (sharer.pml). L4 and L8 of writer.c, and a holder who prolongs his lease (held.pml). One who
+ * gives it up by himself, or has a lease on the attributes, too. Changes of A's own: it believes
+ * their answers after a recall, if they know of a later change (K6). A wait between the read of the
+ * row and the look of E11.
  *
  * Properties.
  *  P1 A does not use a size that is below what B's program was told.          (current)
