@@ -614,36 +614,6 @@ static void recall_does_not_wait_for_a_drop_that_needs_the_lease(void **state)
     run(dropping_body);
 }
 
-static may_yield void rival_fiber(void *inode)
-{
-    const struct wire_recall_req recall = {.flags = RECALL_WRITER, .rivals = 1};
-    CHECK(held_recall(inode, &recall) == 0);
-}
-
-/* H15 in held.c. The server takes the lease a second after its recall, whatever it says since. */
-static void turn_body(void)
-{
-    struct client *client = fake_client(&options);
-    struct client_file *file = prepare(client, "turn");
-    struct client_inode *inode = file->inode;
-    client_file_use(file, CLIENT_USE_WRITE);
-    CHECK(client_fsync(file) == 0 && held_alone(inode));
-    const uint64_t confirmed_ns = inode->held.writer_ns;
-    turn_begin(&inode->held.turn, 0, env_now_ns()); /* it has taken long to come */
-    fiber_spawn("rival", rival_fiber, inode);
-    fiber_sleep(NS_PER_MS);
-    CHECK(client_inode_ask_writer(inode, true, 0) == 0 && held_alone(inode));
-    CHECK(inode->held.writer_ns == confirmed_ns);
-    fiber_sleep(META_LEASE_NS / 3);
-    CHECK(inode->held.writer == CLIENT_READS_ONLY);
-    CHECK(client_release(file) == 0);
-}
-
-static void turn_does_not_prolong_the_lease(void **state)
-{
-    run(turn_body);
-}
-
 struct slow_drop {
     uint32_t begun;
     uint32_t answered;
@@ -788,7 +758,6 @@ int main(void)
         cmocka_unit_test(writes_to_a_full_disk_fail_at_once),
         cmocka_unit_test(recall_does_not_wait_for_a_write_without_the_lease),
         cmocka_unit_test(recall_does_not_wait_for_a_drop_that_needs_the_lease),
-        cmocka_unit_test(turn_does_not_prolong_the_lease),
         cmocka_unit_test(no_recall_is_answered_while_reads_are_served),
         cmocka_unit_test(close_leaves_the_lease_to_the_next_open),
         cmocka_unit_test(overtaken_answer_grants_no_pages),

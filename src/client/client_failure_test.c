@@ -737,31 +737,6 @@ static void directory_sync_tells_of_loss(void **state)
     fake_play(12, dir_sync_body);
 }
 
-static may_yield void ask_still_fiber(void *arg)
-{
-    CHECK(client_inode_ask_writer(arg, true, 0) == 0);
-}
-
-/* H27 in held.c. The inode has changed since the server sent the recall. */
-static void still_body(void)
-{
-    struct client_file *file = create(fake_client(&options), "f");
-    struct client_inode *inode = file->inode;
-    CHECK(client_inode_ask_writer(inode, true, 0) == 0 && held_alone(inode));
-    const struct wire_recall_req recall = {.flags = RECALL_WRITER, .change = inode->attr.change};
-    fake.inodes[inode->ino].change++;
-    fiber_spawn("still", ask_still_fiber, inode);
-    fiber_sleep(NS_PER_US);
-    CHECK(held_recall(inode, &recall) == 0);
-    fiber_sleep(10 * NS_PER_MS);
-    CHECK(!held_writes(inode) && client_release(file) == 0);
-}
-
-static void late_answer_grants_no_lease(void **state)
-{
-    fake_play(12, still_body);
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -781,7 +756,6 @@ int main(void)
         cmocka_unit_test(many_closes),
         cmocka_unit_test(end_waits_for_closed_files),
         cmocka_unit_test(directory_sync_tells_of_loss),
-        cmocka_unit_test(late_answer_grants_no_lease),
         cmocka_unit_test(storm),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

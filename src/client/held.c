@@ -25,7 +25,7 @@
  * H2. A recall is answered only when users is 0, times that were kept back are sent, and the
  *     adapter has dropped its pages.
  * H4. The write lease is good for META_LEASE_NS from when we asked a question whose answer named
- *     us. A server that we do not hear takes it from us after that time.
+ *     us. A server that we do not hear takes it from us after that time (L10 in meta/writer.c).
  * H3. An answer to a question that was sent before the last recall grants nothing (K6 in known.c).
  *
  * H5. The kernel locks a page while a request for it is on its way, and drops pages only when they
@@ -60,10 +60,11 @@
  * H14. A small write may end without the write lease. The adapter drops its page then, and may wait
  *     for a read that waits for the lease. A recall of that lease does not wait for such a write.
  * H15. A recall may wait for the end of our turn (turn.c). Until then it is like one that has not
- *     arrived. But the server counts its patience from when it has sent it. So no answer prolongs
- *     the lease meanwhile (H4), and the turn is part of BUSY_NS.
+ *     arrived. But the server counts its patience from when it has sent it. So the turn is part of
+ *     BUSY_NS.
  * H16. Readers go on with their pages until the drop of H7 has ended. So a recall of pages waits
- *     for it. A recall of the write lease does not: the drop may wait for a read that needs that.
+ *     for it. The drop may wait for a read that needs the write lease. So a recall of that lease
+ *     waits for the drop if, and only if, the lease is ours alone.
  * H17. Reads are served until the last recall of pages has ended. So none is answered before.
  * H18. A recall waits for drops of earlier reads and writes. Once the file is open for reading and
  *     writing, a page that such a drop wants may be locked by a request that needs the lease, and
@@ -93,10 +94,11 @@
  *     recall of a lease that is ours alone says that it is busy meanwhile. It counts as being
  *     served until the drop has ended. A fence would let others miss what programs have stored.
  * H27. The question whether the lease is still ours does not wait for its recall. So its answer
- *     grants nothing once we have given the lease up, even if it has a later change number.
+ *     grants nothing once we have given the lease up, even if it has a later change number. Nor do
+ *     we ask it then: the server may not have our answer to the recall yet.
  *
- * Limits. A recall of pages answers after CLIENT_PAGES_NS at the latest; one of the write lease
- * says after BUSY_NS that it is still at work. */
+ * Limits. A recall of pages waits for reads and writes for CLIENT_PAGES_NS at most, but for its own
+ * drop without an end. One of the write lease says after BUSY_NS that it is still at work. */
 #include "client/client_internal.h"
 
 #include "base/assert.h"
@@ -135,8 +137,7 @@ void held_learn(struct client_inode *inode, const struct meta_call *meta, uint64
         (meta->type == RPC_GROW || meta->type == RPC_CREATE) && (meta->req.flags & META_WRITER);
     if (held->writer == CLIENT_READS_ONLY && !grants)
         return; /* H6 */
-    if (held->postponed == 0 || held->writer == CLIENT_READS_ONLY)
-        held->writer_ns = asked_ns; /* H15 */
+    held->writer_ns = asked_ns;
     held->version = map_client_acting_version(inode->client->map);
     if (held->writer != CLIENT_WRITES_ALONE)
         turn_begin(&held->turn, asked_ns, env_now_ns());
@@ -379,9 +380,21 @@ static uint64_t patience_end_ns(const struct client *client)
     return deadline_ns ? deadline_ns : UINT64_MAX;
 }
 
-bool held_owes_write(const struct client_inode *inode)
+static bool owes_write(const struct client_inode *inode)
 {
     return inode->behind.fenced || inode->held.agains > 0 || inode->unsettled > 0; /* H11, H21 */
+}
+
+uint32_t held_hurry_flags(const struct client_inode *inode)
+{
+    const struct client_held *held = &inode->held;
+    const bool hurries = held->writer == CLIENT_WRITES_ALONE || inode->restored || /* H12 */
+                         (held->recalls > 0 && owes_write(inode));
+    const bool has_given_up = held->given_up_ns != 0 && !PLANT(CLIENT_STILL_AFTER_END); /* H27 */
+    const bool may_have = held->writer == CLIENT_WRITES_ALONE ||
+                          held->recalls > held->page_recalls || (inode->restored && !has_given_up);
+    return (hurries && may_have ? META_WRITER_STILL : 0) |
+           (hurries || held->users > 0 ? META_YIELDS : 0);
 }
 
 static may_yield int get_writer(struct client_inode *inode, bool alone)
@@ -394,7 +407,7 @@ static may_yield int get_writer(struct client_inode *inode, bool alone)
         int result = client_inode_ask_writer(inode, alone, 0);
         if (result < 0)
             return result;
-        if (held_owes_write(inode))
+        if (owes_write(inode))
             fiber_sleep(CLIENT_BACKOFF_MIN_NS);
         else if (!has_writer(inode, alone))
             wait_for_recall(held);
@@ -585,8 +598,9 @@ static may_yield bool drain(struct client_inode *inode, bool writer, uint64_t de
         const bool may_cross = !early && writer && held->writer != CLIENT_WRITES_ALONE;
         const bool stuck = may_cross && stores_unseen(inode) && !PLANT(CLIENT_MIXES_AT_ONCE);
         const bool latched = writer && held->latched && !may_cross && !PLANT(FUSE_CALL_UNAWAITED);
-        const bool used = held->users > (stuck ? held->lent : 0) || /* H18 */
-                          (!writer && held->sheds > 0) || latched;  /* H16, H20 */
+        const bool can_shed = held->writer == CLIENT_WRITES_ALONE && !PLANT(CLIENT_SHED_OUTLASTS);
+        const bool sheds = held->sheds > 0 && (!writer || can_shed);
+        const bool used = held->users > (stuck ? held->lent : 0) || sheds || latched; /* H16-H20 */
         if (latched)
             inode->client->latched(inode->client->forget_context, inode->ino);
         if (!used && env_now_ns() >= held->part_until)
@@ -621,7 +635,6 @@ static may_yield void await_turn(struct client_inode *inode, uint32_t rivals)
     struct client_held *held = &inode->held;
     if (rivals == 0 || !stores_unseen(inode) || !held_alone(inode) || !turn_recalled(&held->turn))
         return;
-    held->postponed++;
     while (stores_unseen(inode) && held_alone(inode)) {
         if (is_busy(inode))
             turn_busy(&held->turn, env_now_ns());
@@ -631,7 +644,6 @@ static may_yield void await_turn(struct client_inode *inode, uint32_t rivals)
             break;
         (void)waitq_wait(&held->wait, end_ns);
     }
-    held->postponed--;
     turn_ended(&held->turn);
 }
 

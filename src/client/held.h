@@ -32,7 +32,6 @@ struct client_held {
     uint64_t given_up_ns;  /* when a recall last took the write lease */
     uint32_t lent;         /* those of the users that are the adapter's */
     uint32_t sheds;        /* drops of pages that were good without the write lease */
-    uint32_t postponed;    /* recalls that wait for the end of our turn */
     uint32_t recalls;      /* being served; */
     uint32_t page_recalls; /* of them, those of pages, */
     uint32_t drains;       /* those that let nobody begin to use it, */
@@ -79,8 +78,8 @@ may_yield must_check int held_take_room(struct client_inode *inode, uint64_t end
 bool held_alone(const struct client_inode *inode);
 /* Do we have the write lease, alone or with others? Also while it is being recalled. */
 bool held_writes(const struct client_inode *inode);
-/* Would a recall wait for a write that still has to ask for the lease? */
-bool held_owes_write(const struct client_inode *inode);
+/* Flags by which a request for the write lease does not wait for a recall that waits for us. */
+uint32_t held_hurry_flags(const struct client_inode *inode);
 /* Will servers refuse all changes of the file: is it immutable, or retained (map/retain.c)? */
 bool client_is_fixed(const struct client *client, const struct wire_attr *attr);
 /* May only the other site change it? Servers would refuse bytes that we keep back. */

@@ -171,7 +171,6 @@ int client_inode_flush(struct client_inode *inode)
 
 int client_inode_ask_writer(struct client_inode *inode, bool alone, uint64_t end)
 {
-    const struct client_held *held = &inode->held;
     struct wire_attr attr;
     struct meta_call meta = {
         .type = RPC_GROW,
@@ -184,11 +183,7 @@ int client_inode_ask_writer(struct client_inode *inode, bool alone, uint64_t end
     meta.req.grant = wire_grant(inode->behind.life, inode->behind.grants);
     if (inode->behind.fenced) /* a shared lease would hide whether others have written (ship.c) */
         meta.req.flags |= META_ALONE;
-    bool is_recalled = held->recalls > 0 && held_owes_write(inode);
-    if (held->writer == CLIENT_WRITES_ALONE || is_recalled || inode->restored) /* H12 */
-        meta.req.flags |= META_WRITER_STILL;
-    if (held->users > 0 || (meta.req.flags & META_WRITER_STILL))
-        meta.req.flags |= META_YIELDS;
+    meta.req.flags |= held_hurry_flags(inode);
     int result = meta_call_attr(inode->client, NULL, &meta, &attr);
     fiber_mutex_unlock(&inode->writer_lock);
     if (result != -ERR_CROSSED)

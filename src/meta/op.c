@@ -393,6 +393,8 @@ void op_reply_attr(struct meta_op *op, uint64_t ino, const struct disk_inode *ro
         op->rep.attr.flags |= ATTR_WRITERS;
     else if (row->writer == op->req->session)
         op->rep.attr.flags |= ATTR_WRITER;
+    if (op->rep.attr.flags & ATTR_WRITER)
+        writer_prolongs(op->mg, ino);
     op->rep.ahead = S_ISREG(row->mode) ? row->ahead : 0;
     op->rep.grants = S_ISREG(row->mode) ? row->grants : 0;
 }

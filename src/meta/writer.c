@@ -53,6 +53,8 @@
  *     holder who was fenced can tell whether others have written since (client/ship.c). The change
  *     number cannot tell: it also counts renames, modes and the cut of his strays. A grant to the
  *     client that had the last one is not counted. Readers may recall its lease again and again.
+ * L10. Each answer that names the holder prolongs his lease, also during a recall. So a silent one
+ *     is waited out from the last such answer.
  *
  * Crash cases. The rows are in the group's log, so a new primary knows all writers. The holder
  * dies, or does not answer: after META_LEASE_NS and a margin it no longer tells its programs that
@@ -77,6 +79,7 @@ struct writer_recall {
     struct waitq wait;
     uint64_t ino;
     struct recall_asked asked;
+    uint64_t prolonged_ns; /* until then (L10) */
     uint32_t users;
     int result;
     bool begun; /* asked is known */
@@ -87,6 +90,13 @@ static struct writer_recall *recall_find(const struct meta_group *mg, uint64_t i
 {
     struct htable_node *node = htable_first(&mg->writer_recalls, hash_u64(ino));
     return node ? container_of(node, struct writer_recall, node) : NULL;
+}
+
+void writer_prolongs(struct meta_group *mg, uint64_t ino)
+{
+    struct writer_recall *recall = recall_find(mg, ino);
+    if (recall && !PLANT(META_PROLONGED_UNAWAITED))
+        recall->prolonged_ns = env_now_ns() + META_LEASE_NS + LEASE_MARGIN_NS;
 }
 
 /* Has the session not answered yet? */
@@ -209,6 +219,8 @@ static may_yield int take_back(struct meta_op *op, struct writer_recall *recall)
     over.silent = result > 0;
     if (result < 0 || over.from == 0)
         return result;
+    if (over.silent && env_now_ns() < recall->prolonged_ns)
+        fiber_sleep_until(recall->prolonged_ns); /* after his fence, no answer prolongs it */
     do
         result = hand_over(op, recall->ino, &over);
     while (result == 1);

@@ -10,13 +10,13 @@
  * beside the lease (TOUCHES). A is fenced for another file (FENCES). The primary does not hear A's
  * answer in time (SILENCES).
  * Time. A tick ends each lease that A had asked for before it. The end of the primary's patience
- * ends only those that A had asked for before the recall was sent. No other timeout of about a
+ * ends those that it has named before (L10). No other timeout of about a
  * second is modelled. So a stall that the code ends by such a timeout is a deadlock here.
  * Left out. Shared leases, B's pages, leases on attributes, closes, a new primary, a new process
  * (H20, H21), bytes that wait in behind.c, two recalls of pages at once (H17). Pages beside fences
  * (H23). The deadline of a drain of pages. A CREATE that finds the file.
- * Rules. H27 keeps P1, and so do H4 and H15 if A is silent. H26 keeps P2 and P3. L8 keeps P4. H25,
- * L4 and the exception in L8 keep P5.
+ * Rules. H27 keeps P1, and so do H4 and L10 if A is silent. H26 keeps P2 and P3. L8 keeps P4. H16,
+ * H25, L4 and the exception in L8 keep P5.
  *
  * Properties.
  *  P1 While B has the lease, A does not believe that it has it.               (Watch)
@@ -25,37 +25,28 @@
  *  P4 A does not get the lease back before B, unless it hurries.              (grant_to_a)
  *  P5 However a run ends, each call and each request has been answered.       (End)
  *
- * Limits. The code breaks P1 and P5 in five ways. A switch LIMIT_* is no plant: it shows one.
- * The properties excuse the first three, and the switch takes that excuse away. The last two need a
- * case that the model has only with the switch.
- *  LIMIT_RECALL_KEEPS_LEASE   While A serves a recall, its lease has no end (has_writer). That also
- *                             holds after the primary has stopped waiting for A. P1.
- *  LIMIT_PROLONGED_IN_RECALL  Outside a turn, an answer prolongs a lease that is being recalled
- *                             (held_learn). But the primary counts from the recall. P1.
- *  LIMIT_SHED_OUTLASTS_LEASE  The drop of held_mixes is still under way when the lease goes. Then
- *                             the cycle of H25 can close (docs/limits.md). P5.
- *  LIMIT_DIRECT_OPEN          An open for direct I/O counts without H25 (fuse_op_open). P5.
- *  LIMIT_RESTORED             A new process says META_WRITER_STILL in each question (H12), also
- *                             between give_up and the answer to the recall. H27 misses that. P1.
+ * While A serves a recall, its lease has no end (has_writer). It then only writes through, which a
+ * fence stops. So after a fence P1 is about held_alone, by which A keeps bytes and sizes back.
  *
  *  right: WRITES=2 TAKES=2 TOUCHES=1 FENCES=1
  *  right: WRITES=2 TAKES=2 SILENCES=1
+ *  right: RESTORED=1 WRITES=2 TAKES=2 TOUCHES=1
  *  right: OPENS=1 READS=2
  *  right: READS=2 STORES=2 TAKES=2
  *  wrong: BUG_STILL_GRANTS WRITES=1 TOUCHES=1
  *  wrong: BUG_LEASE_FROM_ANSWER WRITES=1 SILENCES=1
- *  wrong: BUG_TURN_PROLONGS WRITES=1 SILENCES=1
  *  wrong: BUG_NEVER_CROSSED WRITES=1 FENCES=1
  *  wrong: BUG_HOLDER_OVERTAKES WRITES=2
  *  wrong: BUG_HURRY_IGNORED WRITES=1 SILENCES=1
  *  wrong: BUG_MIXES_WITHOUT_LEASE OPENS=1 READS=1
  *  wrong: BUG_DROP_SILENT READS=1 STORES=1
  *  wrong: BUG_DROP_UNCOUNTED READS=2
- *  wrong: LIMIT_RECALL_KEEPS_LEASE WRITES=1 SILENCES=1
- *  wrong: LIMIT_PROLONGED_IN_RECALL WRITES=1 SILENCES=1
- *  wrong: LIMIT_SHED_OUTLASTS_LEASE OPENS=1 READS=1
- *  wrong: LIMIT_DIRECT_OPEN OPENS=1 READS=1
- *  wrong: LIMIT_RESTORED WRITES=2 */
+ *  wrong: BUG_PROLONGED_UNAWAITED WRITES=1 SILENCES=1
+ *  wrong: BUG_SHED_OUTLASTS_LEASE OPENS=1 READS=1
+ *  wrong: BUG_STILL_AFTER_END RESTORED=1 WRITES=2 */
+#ifndef RESTORED
+#define RESTORED 0 /* A is a new process (H12) */
+#endif
 #ifndef WRITES
 #define WRITES 0
 #endif
@@ -109,7 +100,7 @@ mtype b = NONE;           /* B's request: ASKED, WAITS for a lease, or has BEGUN
 bit b_has_recalled;       /* P4 */
 bit taken_in_silence;     /* A was fenced for this file, and has not heard of it */
 
-/* Messages. A term has ended (NONE), or began before (OLD) or after (NEW) the last recall left. */
+/* Messages. A term has ended (NONE), or is one that the primary waits out (OLD), or not yet (NEW). */
 typedef Question {
     mtype state = NONE;
     mtype term = NONE;
@@ -128,7 +119,7 @@ bit alone, pages = OPENS, mixed = !OPENS;
 mtype term = NONE;
 byte known, recalled;     /* change numbers */
 byte users, lent, recalls, drains, ends;
-bit agains, postponed;
+bit agains;
 bit refused;              /* a fence has come since the write has got its lease */
 mtype serving = NONE;     /* where the recall of the lease waits: TURN, DROP, DRAIN or FLUSH */
 
@@ -142,17 +133,26 @@ byte drops_of_reads;
 byte writes = WRITES, reads = READS, opens = OPENS; /* that have not ended */
 byte takes = TAKES, stores = STORES, touches = TOUCHES, fences = FENCES, silences = SILENCES;
 byte ticks = TICKS, busies = BUSIES;
-bit prolonged_in_recall, shed_outlasted; /* the limits */
+byte restored = 2 * RESTORED; /* it counts down with each lease that is given up */
 
 #define HAS_WRITER (alone && (recalls > 0 || term != NONE)) /* H4 */
 #define HELD_ALONE (recalls == 0 && HAS_WRITER)
 #define PAGES_LAST (recalls == 0 && (HAS_WRITER || (!alone && pages && !mixed)))
 #define DROPS      (drop_for_writer == WAITS || drop_for_pages || sheds || drops_of_reads > 0)
 
-#ifdef LIMIT_RESTORED
-#define STILL true
+/* held_hurry_flags */
+#define LEASE_RECALLED (serving == DROP || serving == DRAIN || serving == FLUSH || \
+                        drop_for_writer != NONE)
+#define MUST_HURRY (alone || restored > 0 || (recalls > 0 && agains))
+#ifdef BUG_STILL_AFTER_END
+#define STILL MUST_HURRY
 #else
-#define STILL (alone || (recalls > 0 && agains))
+#define STILL (MUST_HURRY && (alone || LEASE_RECALLED || restored == 2)) /* H27 */
+#endif
+#ifdef BUG_SHED_OUTLASTS_LEASE
+#define AWAITS_SHED false
+#else
+#define AWAITS_SHED (sheds && alone) /* H16 */
 #endif
 #ifdef BUG_DROP_SILENT
 #define DROP_HAS_DEADLINE false
@@ -182,7 +182,12 @@ inline rival_ends(who) {
     if :: first == who -> first = second; second = NONE :: else -> replace(second, who, NONE) fi
 }
 
-inline reply(q) { q.names_a = (writer == A); q.answer = change; q.state = ANSWERED }
+inline reply(q) {
+    q.names_a = (writer == A); q.answer = change; q.state = ANSWERED;
+#ifndef BUG_PROLONGED_UNAWAITED
+    if :: q.names_a && recall != NONE -> replace(q.term, NEW, OLD) :: else fi /* L10 */
+#endif
+}
 
 /* writer_recall. B answers by itself. */
 inline join_recall(who) {
@@ -297,17 +302,11 @@ inline learn(q, may_grant) {
     :: q.answer < known || IS_OVERTAKEN(q) || ends > 0 || IS_GIVEN_UP(q) -> skip
     :: !alone && !may_grant -> skip /* H6 */
     :: else ->
-        if
-        :: !postponed || !alone -> term = q.term; prolonged_in_recall = (term == NEW); /* H4 */
 #ifdef BUG_LEASE_FROM_ANSWER
-            term = NEW
+        term = NEW;
+#else
+        term = q.term; /* H4 */
 #endif
-        :: else -> /* H15 */
-#ifdef BUG_TURN_PROLONGS
-            term = q.term; prolonged_in_recall = 0;
-#endif
-            skip
-        fi;
         alone = q.names_a
     fi;
     known = MAX(known, q.answer)
@@ -322,11 +321,11 @@ inline forget(q) {
 inline ask_writer() {
     d_step { for_lease.state == NONE -> /* writer_lock */
         for_lease.state = ASKED; for_lease.term = NEW;
-        for_lease.still = STILL; for_lease.yields = (users > 0 || STILL) };
+        for_lease.still = STILL; for_lease.yields = (users > 0 || MUST_HURRY) };
     if
     :: d_step { for_lease.state == ANSWERED -> learn(for_lease, true); forget(for_lease) }
     :: d_step { for_lease.state == CROSSED -> forget(for_lease) };
-        recall != WAITS || STILL || users == 0
+        recall != WAITS || STILL || (users == 0 && !MUST_HURRY)
     fi
 }
 
@@ -433,7 +432,7 @@ active proctype Open()
 {
     byte tries;
     atomic {
-#if !defined(BUG_MIXES_WITHOUT_LEASE) && !defined(LIMIT_DIRECT_OPEN)
+#ifndef BUG_MIXES_WITHOUT_LEASE
         do
         :: tries < 3 && (pages || recalls > 0 || lent > 0) && !HELD_ALONE -> /* H25 */
             tries++; take_writer(); users--
@@ -462,8 +461,8 @@ active proctype RecallOfLease()
 {
     do
     :: d_step { of_lease == ASKED ->
-        of_lease = BEGUN; serving = TURN; postponed = mixed && HELD_ALONE }
-    :: d_step { serving == TURN -> postponed = 0; known_recalled(of_lease_change); recalls++;
+        of_lease = BEGUN; serving = TURN }
+    :: d_step { serving == TURN -> known_recalled(of_lease_change); recalls++;
         if
         :: READS && alone && (mixed || !pages) -> serving = DROP; /* has_pages */
             if
@@ -475,12 +474,11 @@ active proctype RecallOfLease()
     :: d_step { serving == DROP && drop_for_writer == NONE -> serving = DRAIN; drains++ }
     :: d_step { serving == DROP && drop_for_writer != NONE && DROP_HAS_DEADLINE && busies > 0 ->
         busies--; serving = NONE; recalls--; of_lease = BUSY }
-    :: d_step { serving == DRAIN && users > 0 && busies > 0 ->
+    :: d_step { serving == DRAIN && (users > 0 || AWAITS_SHED) && busies > 0 ->
         busies--; serving = NONE; recalls--; drains--; of_lease = BUSY }
-    :: d_step { serving == DRAIN && users == (mixed && !alone -> lent : 0) -> /* H18, give_up */
-        serving = FLUSH; pages = pages && !mixed; alone = 0; term = NONE; ends++;
-        shed_outlasted = sheds }
-    :: d_step { serving == FLUSH -> ends--; mark(for_lease, given_up);
+    :: d_step { serving == DRAIN && users == (mixed && !alone -> lent : 0) && !AWAITS_SHED ->
+        serving = FLUSH; pages = pages && !mixed; alone = 0; term = NONE; ends++ } /* give_up */
+    :: d_step { serving == FLUSH -> ends--; mark(for_lease, given_up); restored = MAX(restored, 1) - 1;
         known_recalled(known);
         serving = NONE; recalls--; drains--; of_lease = ANSWERED }
     od
@@ -488,26 +486,10 @@ active proctype RecallOfLease()
 
 /* ---- properties ---- */
 
-#ifdef LIMIT_RECALL_KEEPS_LEASE
-#define KEPT_BY_RECALL false
-#else
-#define KEPT_BY_RECALL (recalls > 0)
-#endif
-#ifdef LIMIT_PROLONGED_IN_RECALL
-#define PROLONGED false
-#else
-#define PROLONGED (term != NONE && prolonged_in_recall)
-#endif
-#ifdef LIMIT_SHED_OUTLASTS_LEASE
-#define OUTLASTED false
-#else
-#define OUTLASTED (shed_outlasted && sheds && page == LOCKED)
-#endif
-
 active proctype Watch()
 {
     if
-    :: atomic { writer == B && HAS_WRITER && !(taken_in_silence && (KEPT_BY_RECALL || PROLONGED)) ->
+    :: atomic { writer == B && (taken_in_silence -> HELD_ALONE : HAS_WRITER) ->
         assert(!HAS_WRITER) } /* P1 */
     :: atomic { writer == B && (page == CLEAN || page == DIRTY) -> assert(page == NONE) } /* P2 */
     fi
@@ -516,5 +498,4 @@ active proctype Watch()
 #define ALL_ANSWERED (writes + opens == 0 && page != LOCKED && !DROPS && \
                       b == NONE && recall == NONE)
 
-/* It never ends. Else spin would report the deadlock that is excused. */
-active proctype End() { do :: timeout -> assert(ALL_ANSWERED || OUTLASTED) od } /* P5 */
+active proctype End() { do :: timeout -> assert(ALL_ANSWERED) od } /* P5 */

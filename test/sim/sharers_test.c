@@ -7,7 +7,8 @@
  * gone before, is asked by nobody.
  * In another scene a client that may not write asks for the shared lease alone.
  * In a third one a sharer has answered a recall, and asks whether he still has the lease, while the
- * recall waits for another one. Virtual time; arguments: seeds. */
+ * recall waits for another one. In a fourth one a holder hears no recall, prolongs his lease, and
+ * is cut off. Virtual time; arguments: seeds. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -210,6 +211,37 @@ static void play_answered(struct run *run)
     step(run, 0, ask_fiber);
 }
 
+/* ---- a holder that hears no recall (L10) ----------------------------------------------------- */
+
+static void serve_late(void *context, struct rpc_request *request)
+{
+    fiber_sleep(PATIENCE_NS);
+    client_serve_recall(context, request);
+}
+
+static void prolong_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct client_inode *inode = run->now->file->inode;
+    CHECK(client_inode_ask_writer(inode, true, 0));
+    rpc_unregister(run->now->client->rpc, RPC_RECALL);
+    rpc_register(run->now->client->rpc, RPC_RECALL, serve_late, run->now->client);
+    reactor_spawn(sim_node_reactor(run->mounts[2].host), "look", look_fiber, run);
+    fiber_sleep(META_LEASE_NS - ANSWER_NS);
+    CHECK(client_inode_ask_writer(inode, true, 0));
+    sim_isolate(run->now->host, true);
+    EXPECT(held_alone(inode) && !run->looked);
+    while (!run->looked)
+        fiber_sleep(REST_NS);
+    EXPECT(!held_alone(inode));
+    run->done = true;
+}
+
+static void play_prolonged(struct run *run)
+{
+    step(run, 0, prolong_fiber);
+}
+
 static bool play(uint64_t seed, void (*scene)(struct run *run))
 {
     struct run *run = calloc(1, sizeof *run);
@@ -232,6 +264,7 @@ static bool run_seed(uint64_t seed, bool asked)
     (void)asked;
     bool passed = play(seed, play_new_primary);
     passed = play(seed, play_guest) && passed;
+    passed = play(seed, play_prolonged) && passed;
     return play(seed, play_answered) && passed;
 }
 

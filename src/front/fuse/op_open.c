@@ -175,7 +175,7 @@ int fuse_op_open(struct fuse_request *request)
     fuse_note_open(request->front, file, told);
     if (!told)
         fuse_forget_attr(request, attr.ino);
-    if ((in.flags & O_ACCMODE) == O_RDWR && !is_for_direct(request->front, file, in.flags))
+    if ((in.flags & O_ACCMODE) == O_RDWR)
         client_file_will_mix(file);
     open_encode(request, file, in.flags, &out);
     fuse_keep_file(request, &out);

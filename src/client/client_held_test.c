@@ -1,0 +1,105 @@
+/* SPDX-License-Identifier: MIT */
+/* Runs that test/model/held.pml has found, over servers that are played: a write lease at its end,
+ * and the first open for reading and writing. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <cmocka.h>
+
+#include "client/client_internal.h"
+#include "client/client_test_util.h"
+
+static const struct wire_recall_req of_lease = {.flags = RECALL_WRITER};
+
+static may_yield void ask_still_fiber(void *arg)
+{
+    CHECK(client_inode_ask_writer(arg, true, 0) == 0);
+}
+
+/* H27 in held.c. The inode has changed since the server sent the recall. */
+static void still_body(void)
+{
+    struct client_file *file = create(fake_client(&options), "f");
+    struct client_inode *inode = file->inode;
+    CHECK(client_inode_ask_writer(inode, true, 0) == 0 && held_alone(inode));
+    const struct wire_recall_req recall = {.flags = RECALL_WRITER, .change = inode->attr.change};
+    fake.inodes[inode->ino].change++;
+    fiber_spawn("still", ask_still_fiber, inode);
+    fiber_sleep(NS_PER_US);
+    CHECK(held_recall(inode, &recall) == 0);
+    fiber_sleep(10 * NS_PER_MS);
+    CHECK(!held_writes(inode) && client_release(file) == 0);
+}
+
+static void late_answer_grants_no_lease(void **state)
+{
+    fake_play(12, still_body);
+}
+
+/* H27. The server may still wait for the answer to its recall, and would say that it is ours. */
+static void restored_body(void)
+{
+    struct client_file *file = create(fake_client(&options), "f");
+    struct client_inode *inode = file->inode;
+    inode->restored = true;
+    CHECK(client_inode_ask_writer(inode, true, 0) == 0 && (fake.writer_flags & META_WRITER_STILL));
+    CHECK(held_recall(inode, &of_lease) == 0);
+    CHECK(client_inode_ask_writer(inode, true, 0) == 0);
+    CHECK((fake.writer_flags & (META_WRITER_STILL | META_YIELDS)) == META_YIELDS);
+    CHECK(client_release(file) == 0);
+}
+
+static void new_process_does_not_ask_for_what_it_has_given_up(void **state)
+{
+    fake_play(12, restored_body);
+}
+
+struct drops {
+    uint32_t begun;
+    bool first_may_end;
+};
+
+static may_yield void drop(void *context, uint64_t ino, struct slice name, bool pages)
+{
+    struct drops *drops = context;
+    for (const bool first = ++drops->begun == 1; first && !drops->first_may_end;)
+        fiber_sleep(NS_PER_MS);
+}
+
+/* H25 and H16. The drop of a reader's pages may wait for a read, which needs the lease now. */
+static void shed_body(void)
+{
+    struct client *client = fake_client(&options);
+    struct client_file *reader, *file = create(client, "f");
+    struct client_cred cred = fake_cred;
+    struct drops drops = {0};
+    client_on_forget(client, drop, &drops);
+    cred.access = META_READS;
+    CHECK(client_open(client, &cred, client_file_ino(file), &reader) == 0);
+    client_file_use(reader, CLIENT_USE_READ);
+    CHECK(file->inode->held.pages && !held_writes(file->inode));
+    client_file_will_mix(file);
+    CHECK(held_alone(file->inode));
+    client_file_use(file, CLIENT_USE_WRITE);
+    fiber_sleep(NS_PER_MS);
+    CHECK(drops.begun == 1 && held_recall(file->inode, &of_lease) == -ERR_BUSY);
+    drops.first_may_end = true;
+    CHECK(held_recall(file->inode, &of_lease) == 0);
+    CHECK(client_release(file) == 0 && client_release(reader) == 0);
+}
+
+static void lease_stays_until_old_pages_are_gone(void **state)
+{
+    fake_play(12, shed_body);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(late_answer_grants_no_lease),
+        cmocka_unit_test(new_process_does_not_ask_for_what_it_has_given_up),
+        cmocka_unit_test(lease_stays_until_old_pages_are_gone),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
