@@ -77,6 +77,7 @@ X(META_RESUMED_DROPPED, "meta-txn-cold", 1, "a new map ends a prepared share tha
 X(META_WRITER_UNASKED, "recall", 2, "a write lease is taken away without asking its holder")
 X(META_FENCE_FORGOTTEN, "behind", 8, "a silent mount loses its lease without a fence")
 X(META_PROLONGED_UNAWAITED, "sharers", 1, "a lease is taken before its last prolongation has ended")
+X(META_HOLDER_RECALLS, "sharers", 1, "a writer recalls pages of a reader who waits for him")
 X(META_CROSSING_UNSEEN, "lease", 2, "a notification waits for the request that waits for it")
 X(META_GRANT_UNCOUNTED, "behind", 4, "a fenced mount does not learn that another one has written")
 X(META_BUSY_UNAWAITED, "running", 4, "a new primary lets a file be written that runs elsewhere")
@@ -349,6 +350,7 @@ X(LEVEL_CLIENT_OVERTAXED, "levels", 1, "an old client is sent messages of the ne
 X(LEVEL_SUPER_SKIPPED, "store-level", 1, "an unknown superblock is taken for a damaged one")
 /* front */
 X(FUSE_FORGETS_LATER, "lease", 4, "a recall is answered before the kernel has forgotten the name")
+X(FUSE_PARKED_AWAITED, "front-fuse-notify", 1, "a drop waits for a read that waits for its recall")
 X(FUSE_PAGES_LEFT, "pages", 2, "a recall leaves the kernel its pages")
 X(FUSE_OVERTAKEN_UNMENDED, "pages", 24, "a page that was read during a write keeps old bytes")
 X(FUSE_LATE_READER_LEFT, "pages", 1, "who opens while a direct write waits keeps an old page")

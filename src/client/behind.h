@@ -59,6 +59,7 @@ struct client_behind {
     uint32_t grants;             /* the count of the lease's grants then; 0: not known, */
     uint32_t life;               /* and the life of the inode's group */
     uint32_t grants_now;         /* the same count in the newest answer that gave us the lease */
+    struct file_time own_mtime;  /* of the last write that was told */
     struct file_time told_mtime; /* the modification time that we have tried to tell last, */
     uint64_t told_end;           /* and the size with it */
     bool fenced;                 /* since the first byte in both lists was taken */

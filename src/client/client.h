@@ -94,7 +94,8 @@ struct client_stats {
     uint64_t calls;   /* RPCs sent */
     uint64_t repeats; /* of these, sent again after a failure */
     uint64_t timeouts;
-    uint64_t recalls; /* of leases, by servers */
+    uint64_t recalls;      /* of leases, by servers */
+    uint64_t late_recalls; /* of pages: they took CLIENT_PAGES_NS */
     uint64_t checksum_errors;
     uint64_t read_bytes;
     uint64_t direct_bytes; /* of these, from the hosts that keep cells of packs */

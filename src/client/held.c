@@ -325,14 +325,16 @@ void client_file_will_mix(struct client_file *file)
     struct client_held *held = &inode->held;
     if (PLANT(CLIENT_SHED_UNAWAITED))
         return;
+    inode->opens_to_write++;
     for (uint32_t tries = 0; tries < MIX_TRIES; tries++) {
         const bool may_drop =
             (held->pages && inode->viewing_files > 0) || held->recalls > 0 || held->lent > 0;
         if (!may_drop || stores_unseen(inode) || held_alone(inode) ||
             held_take_writer(inode, true) < 0)
-            return;
+            break;
         held_give(inode);
     }
+    inode->opens_to_write--;
 }
 
 void held_mixes(struct client_file *file)

@@ -258,6 +258,19 @@ static may_yield int serve_other(struct client *client, const struct wire_recall
     return client_is_in_use(client, req->ino, req->flags & RECALL_IF_RUNS) ? -ETXTBSY : 0;
 }
 
+static may_yield int serve_held(struct client_inode *inode, const struct wire_recall_req *req)
+{
+    const uint64_t late_ns = env_now_ns() + CLIENT_PAGES_NS;
+    const int result = held_recall(client_inode_get(inode), req);
+    if (!(req->flags & RECALL_WRITER) && env_now_ns() >= late_ns) {
+        inode->client->stats.late_recalls++;
+        log_warn("client-pages", "ino=%llx effect=\"mappings may have shown old bytes\"",
+                 (unsigned long long)inode->ino);
+    }
+    client_inode_put(inode);
+    return result;
+}
+
 void client_serve_recall(void *context, struct rpc_request *request)
 {
     const struct wire_recall_req *req = request->body;
@@ -276,11 +289,8 @@ void client_serve_recall(void *context, struct rpc_request *request)
         known_recalled(client, req->ino, req->change);
     /* First the pages. An adapter that asks for attributes and drops the answer because it was told
      * to forget them, goes on with the pages that it has. */
-    if ((req->flags & (RECALL_PAGES | RECALL_WRITER)) && inode) {
-        client_inode_get(inode);
-        result = held_recall(inode, req);
-        client_inode_put(inode);
-    }
+    if ((req->flags & (RECALL_PAGES | RECALL_WRITER)) && inode)
+        result = serve_held(inode, req);
     if ((req->flags & RECALL_LEASE) && client->forget &&
         !((req->flags & RECALL_READS) && client->accesses.unwanted))
         client->forget(client->forget_context, req->ino, request->tail, false);
@@ -329,6 +339,8 @@ uint64_t client_when_ns(const struct client *client, struct file_time then)
 
 void client_inode_told(struct client_inode *inode, struct file_time mtime, struct file_time sent)
 {
+    if (sent.ns != 0)
+        inode->behind.own_mtime = sent;
     /* The server would take our own change for one that a later write has not known of. */
     if (sent.ns != 0 && inode->mtime_lazy.ns > sent.ns && inode->attr.mtime.ns == sent.ns) {
         inode->mtime_change = inode->attr.change;
@@ -345,10 +357,11 @@ struct file_time client_inode_seen(const struct client_inode *inode, const struc
 {
     if (end->mtime.ns == 0)
         return end->mtime;
-    /* An earlier request may have had the time of a later write. utimes may have set any time. */
-    const struct file_time told = inode->attr.mtime;
-    const bool counts = told.ns <= client_now(inode->client).ns;
-    const uint64_t shown_ns = MAX(inode->mtime_lazy.ns, counts ? told.ns : 0);
+    /* An earlier request may have had the time of a later write. Another mount's time must not be
+     * sent: ship.c would take his write for ours. */
+    const struct file_time own = inode->behind.own_mtime;
+    const bool counts = own.ns == inode->attr.mtime.ns && own.ns <= client_now(inode->client).ns;
+    const uint64_t shown_ns = MAX(inode->mtime_lazy.ns, counts ? own.ns : 0);
     return (struct file_time){MAX(end->mtime.ns, shown_ns)};
 }
 

@@ -158,6 +158,12 @@ bool client_is_mixed(struct client *client, uint64_t ino)
     return inode && inode->mixed_files > 0;
 }
 
+bool client_may_mix(struct client *client, uint64_t ino)
+{
+    const struct client_inode *inode = client_inode_find(client, ino);
+    return inode && inode->opens_to_write > 0;
+}
+
 bool client_file_only(const struct client_file *file)
 {
     return file->inode->files == 1;

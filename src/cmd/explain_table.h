@@ -261,6 +261,9 @@ EVENT("client-fsync", "All servers of a group have restarted between a write and
 EVENT("client-mtime", "The mount could not tell servers when a file was written.",
       "The file's modification time is too old. Tools that compare times may miss the change.",
       "Run touch on the file: find MOUNT -inum $((0xINO)) finds it.")
+EVENT("client-pages", "The kernel has not dropped the pages of a file in time for another mount.",
+      "A program that has the file mapped may have seen old bytes for a moment.",
+      "Nothing, if a server was slow or away then. Else report it, with the log.")
 EVENT("client-strays", "A write or a copy has failed, and could not be cleaned up.",
       "Its bytes may appear if the file is made longer.", "Remove the file, and write it again.")
 EVENT("client-lock",

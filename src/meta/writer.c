@@ -26,7 +26,8 @@
  *
  * Invariants.
  * L1. While a row names a writer, no other client has a lease on the inode's attributes, or keeps
- *     bytes of it: the change that made the row what it is had them recalled (lease.c).
+ *     bytes of it: the change that made the row what it is had them recalled (lease.c). So the
+ *     holder's changes recall no pages. Who has only asked for some waits for the holder.
  * L2. Whoever reads the row for somebody else, and finds a writer, recalls the lease and reads
  * again.
  * L3. While a lease is being recalled, nobody is given it: the answer of the former holder says
@@ -302,7 +303,8 @@ int writer_stop(struct meta_txn *txn, const struct txn_inode *inode)
 
 void writer_changes(struct txn_inode *inode)
 {
-    inode->data = true;                                                          /* L1 */
+    const bool is_held = inode->row.writer != 0 && inode->row.writer != META_WRITERS;
+    inode->data = inode->data || !is_held || PLANT(META_HOLDER_RECALLS);         /* L1 */
     inode->row.grants += inode->row.writer == 0 && !PLANT(META_GRANT_UNCOUNTED); /* L9 */
 }
 

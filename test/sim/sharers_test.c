@@ -8,7 +8,8 @@
  * In another scene a client that may not write asks for the shared lease alone.
  * In a third one a sharer has answered a recall, and asks whether he still has the lease, while the
  * recall waits for another one. In a fourth one a holder hears no recall, prolongs his lease, and
- * is cut off. Virtual time; arguments: seeds. */
+ * is cut off. In a fifth one he cuts the file while a reader waits for him.
+ * Virtual time; arguments: seeds. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -219,13 +220,19 @@ static void serve_late(void *context, struct rpc_request *request)
     client_serve_recall(context, request);
 }
 
+static void hold_deafly(struct run *run)
+{
+    struct client *client = run->now->client;
+    CHECK(client_inode_ask_writer(run->now->file->inode, true, 0));
+    rpc_unregister(client->rpc, RPC_RECALL);
+    rpc_register(client->rpc, RPC_RECALL, serve_late, client);
+}
+
 static void prolong_fiber(void *arg)
 {
     struct run *run = arg;
     struct client_inode *inode = run->now->file->inode;
-    CHECK(client_inode_ask_writer(inode, true, 0));
-    rpc_unregister(run->now->client->rpc, RPC_RECALL);
-    rpc_register(run->now->client->rpc, RPC_RECALL, serve_late, run->now->client);
+    hold_deafly(run);
     reactor_spawn(sim_node_reactor(run->mounts[2].host), "look", look_fiber, run);
     fiber_sleep(META_LEASE_NS - ANSWER_NS);
     CHECK(client_inode_ask_writer(inode, true, 0));
@@ -240,6 +247,35 @@ static void prolong_fiber(void *arg)
 static void play_prolonged(struct run *run)
 {
     step(run, 0, prolong_fiber);
+}
+
+/* ---- a reader that waits for the holder (L1) ------------------------------------------------- */
+
+static void ask_pages_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct meta_call meta = {.type = RPC_OPEN,
+                             .req = {.ino = client_file_ino(run->mounts[0].file),
+                                     .flags = META_OPEN | META_READS | META_PAGES,
+                                     .open_id = UINT32_MAX}};
+    CHECK(meta_call_plain(run->mounts[2].client, &root, &meta));
+}
+
+/* The reader's kernel may have a page locked for that question, and could not drop it. */
+static void cut_beside_fiber(void *arg)
+{
+    struct run *run = arg;
+    hold_deafly(run);
+    reactor_spawn(sim_node_reactor(run->mounts[2].host), "pages", ask_pages_fiber, run);
+    fiber_sleep(ANSWER_NS);
+    const uint64_t recalls = run->mounts[2].client->stats.recalls;
+    cut_fiber(run);
+    EXPECT(run->mounts[2].client->stats.recalls == recalls);
+}
+
+static void play_waiting_reader(struct run *run)
+{
+    step(run, 0, cut_beside_fiber);
 }
 
 static bool play(uint64_t seed, void (*scene)(struct run *run))
@@ -265,6 +301,7 @@ static bool run_seed(uint64_t seed, bool asked)
     bool passed = play(seed, play_new_primary);
     passed = play(seed, play_guest) && passed;
     passed = play(seed, play_prolonged) && passed;
+    passed = play(seed, play_waiting_reader) && passed;
     return play(seed, play_answered) && passed;
 }
 

@@ -66,6 +66,7 @@ struct run {
     struct sim_node *daemons[MOUNTS];
     struct sim_node *hosts[MOUNTS]; /* of programs */
     struct kernel *kernels[MOUNTS];
+    struct client *clients[MOUNTS];
     struct program programs[PROGRAMS];
     struct file file;
     uint32_t files;
@@ -412,9 +413,10 @@ static void verify_fiber(void *arg)
 static void mount_fiber(void *arg)
 {
     struct program *program = arg;
+    struct run *run = program->run;
     struct map_client *map;
-    kernel_mount(program->run->kernels[program->mount],
-                 cluster_client(&program->run->cluster, &map));
+    run->clients[program->mount] = cluster_client(&run->cluster, &map);
+    kernel_mount(run->kernels[program->mount], run->clients[program->mount]);
     program->done = true;
 }
 
@@ -438,6 +440,17 @@ static void perform(struct run *run, uint32_t count, struct sim_node **nodes, fi
     }
     expect(run, sim_run_until(sim, all_done, run, sim_now_ns(sim) + 120 * NS_PER_S),
            "a program has no end");
+}
+
+static uint32_t late_recalls(const struct run *run)
+{
+    struct client_stats stats;
+    uint64_t count = 0;
+    for (uint32_t i = 0; i < MOUNTS; i++) {
+        client_stats(run->clients[i], &stats);
+        count += stats.late_recalls;
+    }
+    return (uint32_t)count;
 }
 
 static bool run_seed(uint64_t seed, bool asked)
@@ -470,6 +483,7 @@ static bool run_seed(uint64_t seed, bool asked)
         perform(run, MOUNTS, run->hosts, verify_fiber);
     }
     expect(run, run->longest_ns < STUCK_NS, "a call and a recall have waited for each other");
+    expect(run, run->failed || late_recalls(run) == 0, "a recall of pages has waited for a read");
     const bool passed = !run->failed;
     if (passed)
         printf(

@@ -14,6 +14,10 @@
  * While the kernel drops pages, it also drops answers about the inode that were under way. A
  * program that waits for such an answer would read pages that are not dropped yet. So it waits.
  *
+ * A READ may be *parked*: it has its pages locked, and waits for a lease. That lease may wait for a
+ * recall, and the recall for a drop. But such pages have no bytes yet, and will get new ones. So a
+ * drop counts as done when the pages around them are gone. It goes on by itself later.
+ *
  * No notification is meant for a size. So the kernel is told to store the file's last byte into a
  * page (FUSE_NOTIFY_STORE). It notes that the file is so long, and then finds that there is no byte
  * to store (fuse_notify_store of Linux), so no page changes. It may wait for the page before that.
@@ -42,6 +46,7 @@
 
 #define STORE_NS     NS_PER_S /* a store has set its size by then, if nobody can tell */
 #define EPOCH_NS     (20 * NS_PER_MS)
+#define PARKED_NS    (2 * NS_PER_MS) /* so often a drop looks whether it waits for a parked READ */
 #define AGAIN_MIN_NS (50 * NS_PER_US)
 
 static void note_failure(uint64_t ino, int64_t sent)
@@ -213,11 +218,71 @@ static may_yield int64_t invalidate(struct fuse_front *front, struct fuse_device
     return sent;
 }
 
+/* It is freed by the last of its fiber and who waits for it. */
+struct page_drop {
+    struct fuse_front *front;
+    struct fuse_device *device;
+    struct fuse_span span;
+    int64_t sent;
+    bool done;
+    bool left;
+    struct waitq wait;
+};
+
+static may_yield void page_drop_fiber(void *arg)
+{
+    struct page_drop *drop = arg;
+    const struct fuse_span *span = &drop->span;
+    drop->sent = invalidate(drop->front, drop->device, span->ino, (int64_t)span->from,
+                            span->to == UINT64_MAX ? 0 : (int64_t)(span->to - span->from));
+    drop->done = true;
+    waitq_wake_all(&drop->wait);
+    if (drop->left)
+        mem_free(drop);
+}
+
+/* As invalidate. -ERR_BUSY: it may wait for a parked READ. */
+static may_yield int64_t try_drop(struct fuse_front *front, struct fuse_device *device,
+                                  struct fuse_span span)
+{
+    struct page_drop *drop = mem_alloc(sizeof *drop);
+    *drop = (struct page_drop){.front = front, .device = device, .span = span};
+    waitq_init(&drop->wait);
+    fiber_spawn("fuse-drop", page_drop_fiber, drop);
+    do
+        (void)waitq_wait(&drop->wait, env_now_ns() + PARKED_NS);
+    while (!drop->done && (!fuse_through_parked(front, &span) || PLANT(FUSE_PARKED_AWAITED)));
+    drop->left = !drop->done;
+    if (drop->left)
+        return -ERR_BUSY;
+    const int64_t sent = drop->sent;
+    mem_free(drop);
+    return sent;
+}
+
+static may_yield int64_t drop_pages(struct fuse_front *front, struct fuse_device *device,
+                                    struct fuse_span rest)
+{
+    const int64_t sent = try_drop(front, device, rest);
+    while (sent == -ERR_BUSY && rest.from < rest.to) {
+        const struct fuse_span *parked = fuse_through_parked(front, &rest);
+        const struct fuse_span before = {rest.ino, rest.from, parked ? parked->from : rest.to, 0};
+        const uint64_t next = parked ? parked->to : rest.to;
+        if (before.from >= before.to || try_drop(front, device, before) != -ERR_BUSY)
+            rest.from = next;
+    }
+    return sent == -ERR_BUSY ? 0 : sent;
+}
+
+/* Arguments as of invalidate. */
 static may_yield int64_t forget_inode(struct fuse_front *front, struct fuse_device *device,
                                       uint64_t ino, int64_t from, int64_t bytes)
 {
     fuse_push_size(front, ino);
-    return invalidate(front, device, ino, from, bytes);
+    if (from < 0)
+        return invalidate(front, device, ino, from, bytes);
+    const uint64_t to = bytes > 0 ? (uint64_t)from + (uint64_t)bytes : UINT64_MAX;
+    return drop_pages(front, device, (struct fuse_span){ino, (uint64_t)from, to, 0});
 }
 
 void fuse_forget_attr(struct fuse_request *request, uint64_t ino)
@@ -252,7 +317,7 @@ void fuse_clear_pages(struct fuse_request *request, uint64_t ino)
     struct fuse_drop drop;
     fuse_drop_begins(request->front, &drop, ino);
     drop.clears = true;
-    (void)invalidate(request->front, request->device, ino, 0, 0);
+    (void)drop_pages(request->front, request->device, (struct fuse_span){ino, 0, UINT64_MAX, 0});
     fuse_drop_ends(request->front, &drop);
 }
 

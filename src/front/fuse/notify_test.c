@@ -18,6 +18,7 @@
 
 enum { ASKER = 2, OTHERS = 4 }; /* numbers of requests: answers to the first are looked at */
 enum { NO_PROCESS = 1 << 30 };  /* numbers of threads */
+enum { PAGES = 8, PAGE = 4096 };
 
 static struct {
     struct fuse_front front;
@@ -42,6 +43,8 @@ static struct {
     void (*in_look)(void); /* happens once, when a visit has asked */
     void (*in_drop)(void); /* the same, before pages are dropped */
     uint64_t store_ns;     /* a store is so long on its way */
+    uint32_t pages;        /* a bit for each of the first PAGES that the kernel has */
+    uint32_t locked_pages;
 } test;
 
 static void kernel_send_as(uint32_t opcode, uint64_t node, uint64_t unique, struct slice in);
@@ -51,6 +54,16 @@ static void retrieve_fiber(void *arg)
     const struct fuse_notify_retrieve_out *what = arg;
     const struct fuse_write_in in = {.size = test.page_valid && what->offset < test.size};
     kernel_send_as(FUSE_NOTIFY_REPLY, test.ino, what->notify_unique, slice_of(&in, sizeof in));
+}
+
+static void drop_pages(const struct fuse_notify_inval_inode_out *drop)
+{
+    const int64_t end = drop->len ? drop->off + drop->len : INT64_MAX;
+    for (int64_t page = drop->off / PAGE; page < PAGES && page * PAGE < end; page++) {
+        while (test.locked_pages & 1u << page)
+            fiber_sleep(NS_PER_MS);
+        test.pages &= ~(1u << page);
+    }
 }
 
 static int64_t kernel_writev(struct fuse_device *self, const struct iovec *parts, int count)
@@ -101,6 +114,8 @@ static int64_t kernel_writev(struct fuse_device *self, const struct iovec *parts
         }
         if (drop->off >= 0 && drop->off <= zeroed && (!drop->len || zeroed < drop->off + drop->len))
             test.zeroed = 0;
+        if (drop->off >= 0)
+            drop_pages(drop);
     }
     return head->len;
 }
@@ -686,6 +701,38 @@ static void reopen_body(void)
     CHECK(test.keeps);
 }
 
+static void read_page(void *arg)
+{
+    const uint32_t page = *(const uint32_t *)arg;
+    const struct fuse_read_in read = {.fh = test.fh, .offset = page * PAGE, .size = PAGE};
+    test.locked_pages |= 1u << page;
+    kernel_send_as(FUSE_READ, test.ino, OTHERS, slice_of(&read, sizeof read));
+    test.locked_pages &= ~(1u << page);
+}
+
+/* Two READs wait for the write lease, which may wait for this recall. */
+static void parked_body(void)
+{
+    static uint32_t pages[] = {5, 2};
+    begin();
+    kernel_create(0);
+    other_mount_resizes(PAGES * PAGE);
+    fake.faults[RPC_GROW] = (struct fake_fault){.count = UINT32_MAX, .error = -ERR_BUSY};
+    test.pages = (1u << PAGES) - 1;
+    for (uint32_t i = 0; i < ARRAY_COUNT(pages); i++)
+        fiber_spawn("read", read_page, &pages[i]);
+    recall();
+    CHECK(test.pages == (1u << 2 | 1u << 5) && test.locked_pages == test.pages);
+    fake.faults[RPC_GROW].count = 0;
+    fiber_sleep(2 * NS_PER_S);
+    CHECK(test.locked_pages == 0 && test.others_error == 0);
+}
+
+static void drops_go_around_parked_reads(void **state)
+{
+    fake_play(23, parked_body);
+}
+
 static void reopens(void **state)
 {
     fake_play(23, reopen_body);
@@ -701,8 +748,12 @@ static void seeks(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(sizes),   cmocka_unit_test(writes),
-                                       cmocka_unit_test(tails),   cmocka_unit_test(seeks),
-                                       cmocka_unit_test(reopens), cmocka_unit_test(growths)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(sizes),
+                                       cmocka_unit_test(writes),
+                                       cmocka_unit_test(tails),
+                                       cmocka_unit_test(seeks),
+                                       cmocka_unit_test(reopens),
+                                       cmocka_unit_test(growths),
+                                       cmocka_unit_test(drops_go_around_parked_reads)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -139,7 +139,9 @@ int fuse_op_read(struct fuse_request *request)
         client_pages_read(file);
     fuse_passage_begin(request, &passage, FUSE_PASS_READ, in.offset,
                        (struct slice){.bytes = in.size});
+    passage.parked = !(in.read_flags & FUSE_READ_LOCKOWNER);
     result = client_pages_take(file, in.offset, in.size, &pages);
+    passage.parked = false;
     if (result < 0) {
         fuse_passage_end(request->front, &passage);
         return result;

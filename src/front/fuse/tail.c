@@ -86,8 +86,8 @@ bool fuse_tail_grows(struct fuse_front *front, const struct wire_attr *attr)
 /* T6 */
 bool fuse_tail_shrinks(struct fuse_front *front, const struct wire_attr *attr)
 {
-    return fuse_tail_has_writers(front, attr->ino) && fuse_is_cut(front, attr) &&
-           !PLANT(FUSE_CUT_UNGUARDED);
+    return (fuse_tail_has_writers(front, attr->ino) || client_may_mix(front->client, attr->ino)) &&
+           fuse_is_cut(front, attr) && !PLANT(FUSE_CUT_UNGUARDED);
 }
 
 /* A listing has no attributes of open files (client/op_readdir.c). */

@@ -229,6 +229,19 @@ void fuse_hole_mend(struct fuse_request *request, struct fuse_passage *hole)
     fuse_drop_range(request->front, hole->span.ino, hole->span.from, hole->span.to);
 }
 
+const struct fuse_span *fuse_through_parked(const struct fuse_front *front,
+                                            const struct fuse_span *span)
+{
+    const struct fuse_span *first = NULL;
+    const struct fuse_passage *read;
+    list_for_each (read, &front->through.passages, link) {
+        if (read->parked && !read->request->replied && overlaps(&read->span, span) &&
+            (!first || read->span.from < first->from))
+            first = &read->span;
+    }
+    return first;
+}
+
 bool fuse_through_writes(const struct fuse_front *front, uint64_t ino)
 {
     const struct fuse_span all = {.ino = ino, .to = UINT64_MAX};

@@ -59,6 +59,7 @@ struct fuse_passage {
     uint64_t number;
     struct fuse_span span;
     uint8_t *bytes; /* of the request; NULL for a READ */
+    bool parked;    /* a READ of pages that has no right to their bytes yet (notify.c) */
 };
 /* Before the client is called. It may change the bytes of a writeback. A READ does not wait. */
 may_yield void fuse_passage_begin(struct fuse_request *request, struct fuse_passage *passage,
@@ -76,6 +77,9 @@ may_yield void fuse_hole_mend(struct fuse_request *request, struct fuse_passage 
 void fuse_tail_begin(struct fuse_request *request, struct fuse_passage *tail, uint64_t from,
                      uint64_t to);
 const struct fuse_span *fuse_through_tail(const struct fuse_front *front, uint64_t ino);
+/* Of the parked READs within the span, the one with the lowest offset. NULL: there is none. */
+const struct fuse_span *fuse_through_parked(const struct fuse_front *front,
+                                            const struct fuse_span *span);
 /* Is a program's write of the file under way? */
 bool fuse_through_writes(const struct fuse_front *front, uint64_t ino);
 /* After the answer to a READ, but before that to a WRITE. */
