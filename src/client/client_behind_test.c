@@ -614,6 +614,23 @@ static void recall_does_not_wait_for_a_drop_that_needs_the_lease(void **state)
     run(dropping_body);
 }
 
+/* Else the adapter would ask /proc for each later write whether it is an append. */
+static void first_write_body(void)
+{
+    struct client *client = fake_client(&options);
+    CHECK(client_release(prepare(client, "room")) == 0);
+    struct client_file *file = create(client, "first");
+    (void)client_told(client, &file->inode->attr, env_now_ns());
+    CHECK(write_at(file, 0, new, SMALL) == 0 && !held_writes(file->inode));
+    CHECK(known_told(file->inode));
+    CHECK(client_release(file) == 0);
+}
+
+static void adapter_knows_its_first_small_write(void **state)
+{
+    run(first_write_body);
+}
+
 struct slow_drop {
     uint32_t begun;
     uint32_t answered;
@@ -758,6 +775,7 @@ int main(void)
         cmocka_unit_test(writes_to_a_full_disk_fail_at_once),
         cmocka_unit_test(recall_does_not_wait_for_a_write_without_the_lease),
         cmocka_unit_test(recall_does_not_wait_for_a_drop_that_needs_the_lease),
+        cmocka_unit_test(adapter_knows_its_first_small_write),
         cmocka_unit_test(no_recall_is_answered_while_reads_are_served),
         cmocka_unit_test(close_leaves_the_lease_to_the_next_open),
         cmocka_unit_test(overtaken_answer_grants_no_pages),

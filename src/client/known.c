@@ -200,6 +200,13 @@ static bool is_ours(const struct client_inode *inode, const struct meta_call *me
     return (alone || ended) && attr->change <= inode->attr.change + changes;
 }
 
+/* The same for a write without the lease. The adapter knows the size, but keeps no page of it. */
+static bool is_our_small_write(const struct client_inode *inode, const struct meta_call *meta)
+{
+    return meta->type == RPC_INLINE_WRITE && meta->rep.attr.change == inode->attr.change + 1 &&
+           life_of(inode, &meta->call) == inode->attr_life;
+}
+
 static void carry_on(struct client_state *table, const struct client_inode *inode, uint64_t change)
 {
     struct client_state *row = &table[hash_u64(inode->ino) % CLIENT_STATES];
@@ -246,10 +253,10 @@ void known_learn_inode(struct client_inode *inode, const struct meta_call *meta,
     if (life == inode->attr_life && attr->change == inode->attr.change &&
         asked_ns < inode->attr_at_ns)
         return; /* a later answer has said the same */
-    if (is_ours(inode, meta)) {
+    if (is_ours(inode, meta) || is_our_small_write(inode, meta))
         carry_on(inode->client->told, inode, attr->change);
+    if (is_ours(inode, meta))
         carry_on(inode->client->held, inode, attr->change);
-    }
     inode->news +=
         life != inode->attr_life || (attr->change != inode->attr.change && !is_ours(inode, meta));
     note_growth(inode, meta);
