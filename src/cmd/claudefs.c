@@ -704,6 +704,7 @@ static const struct command commands[] = {
      "inode32: inode numbers of 32 bits, for old 32-bit programs, whose stat fails with EOVERFLOW "
      "else.\n"
      "Two files may then have the same number.\n"
+     "own_core: the mount's process does not move to the core of a program that keeps it busy.\n"
      "\n"
      "Features of FUSE are used if the kernel has them; --show lists them. These switch them off:\n"
      "noreaddirplus, noparallel_writes, nolarge_requests. Two are off unless you ask for them.\n"

@@ -25,6 +25,7 @@ enum kind {
     REMOUNT,
     SLOPPY,
     INODE32,
+    OWN_CORE,
     PRIVATE,
     PUBLIC,
     IDMAP,
@@ -99,6 +100,7 @@ static const struct {
     {"remount", .kind = REMOUNT},
     {"sloppy", .kind = SLOPPY},
     {"inode32", .kind = INODE32},
+    {"own_core", .kind = OWN_CORE},
     {"private", .kind = PRIVATE},
     {"no_allow_other", .kind = PRIVATE}, /* mount(8) keeps "private" for itself */
     {"allow_other", .kind = PUBLIC},
@@ -143,6 +145,9 @@ static bool take(struct mount_options *options, enum kind kind, const char *valu
         return true;
     case INODE32:
         options->inode32 = true;
+        return true;
+    case OWN_CORE:
+        options->own_core = true;
         return true;
     case PRIVATE:
         options->private_mount = true;

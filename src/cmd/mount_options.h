@@ -16,6 +16,7 @@ struct mount_options {
     const char *log_path;   /* NULL: none was given */
     const char *key_path;   /* NULL: the keys of this user (keys.h) */
     bool inode32;           /* programs see inode numbers of 32 bits */
+    bool own_core;          /* fuse_options.stays */
     bool private_mount;     /* only for the user who mounts */
     bool idmap;             /* fuse_options.idmap */
     bool no_delegate;       /* servers make each change of a name */

@@ -181,6 +181,7 @@ static may_yield int serve_fiber(void *context)
         .source = serving->serve->source,
         .flags = serving->options.flags,
         .inode32 = serving->options.inode32,
+        .stays = serving->options.own_core,
         .private = serving->options.private_mount,
         .idmap = serving->options.idmap,
         .switched = serving->options.switched,

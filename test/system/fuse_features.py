@@ -112,6 +112,29 @@ def slices(demo):
         check(slice_ns(pid) == 500_000, f"process {pid} has a slice of {slice_ns(pid)} ns")
 
 
+def is_followed(path, seconds):
+    """Is the mount's process bound to one core while we keep it busy?"""
+    pid, end = Mount(path).pid, time.monotonic() + seconds
+    while time.monotonic() < end:
+        raises(OSError, os.getxattr, path, "unknown.name")  # no server is asked
+        if len(os.sched_getaffinity(pid)) == 1:
+            return True
+    return False
+
+
+def follows(demo):
+    """env/follow.h"""
+    cores = os.sched_getaffinity(0)
+    if os.geteuid() != 0 or len(cores) < 2 or os.sched_getscheduler(0) != os.SCHED_OTHER:
+        note("follows: skipped, it needs root and two cores")
+        return
+    check(is_followed(demo.mnt, 60), "the mount has not come to our core")
+    pid = demo.mount_pid()
+    wait_for(lambda: os.sched_getscheduler(pid) == os.SCHED_OTHER and os.sched_getaffinity(pid) == cores, 10, "the mount to leave our core")
+    with demo.second_mount("own_core") as path:
+        check(not is_followed(path, 0.5), "a mount with own_core has come to our core")
+
+
 # ---- FUSE over io_uring
 
 @contextlib.contextmanager
@@ -222,6 +245,7 @@ def queues(demo):
 def test():
     demo = Cluster(nodes=1, copies=1)
     plain(demo)
+    follows(demo)
     slices(demo)
     with uring_offered() as offered:
         if offered:

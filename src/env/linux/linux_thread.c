@@ -11,7 +11,7 @@
  * T3. A log line is one write to standard error under stdio's lock: lines do not mix.
  *
  * Threads are not pinned to cores: the kernel's scheduler knows better which core is idle. They
- * may be kept on a NUMA node (linux_numa.c). */
+ * may be kept on a NUMA node (linux_numa.c), and a mount may follow a program (linux_follow.c). */
 #include "env/linux.h"
 
 #include <pthread.h>

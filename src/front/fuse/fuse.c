@@ -59,6 +59,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/plant.h"
+#include "env/follow.h"
 #include "env/linux.h"
 #include "front/fuse/aside.h"
 #include "front/fuse/queues.h"
@@ -430,12 +431,23 @@ static bool is_alone(struct fuse_channel *channel, uint32_t thread)
     return same && channel->front->serving == 1;
 }
 
+static bool is_small(const struct fuse_in_header *head, const struct buf *buf, uint32_t count)
+{
+    enum { SMALL_BYTES = 32 << 10 };
+    struct fuse_read_in in = {0};
+    if (head->opcode == FUSE_READ && count >= sizeof *head + sizeof in)
+        memcpy(&in, buf->data + sizeof *head, sizeof in);
+    return count <= SMALL_BYTES && in.size <= SMALL_BYTES;
+}
+
 static may_yield void reader_got(struct fuse_channel *channel, struct buf **buf, uint32_t count)
 {
     struct fuse_in_header head;
     memcpy(&head, (*buf)->data, sizeof head);
     if (head.opcode == FUSE_INTERRUPT && channel->front->devices[FUSE_QUEUES_CHANNEL])
         fiber_yield(); /* I8 */
+    if (channel->front->follow && head.pid != 0)
+        follow_note(channel->front->follow, head.pid, is_small(&head, *buf, count));
     request_start(channel, buf, count);
     if (is_alone(channel, head.pid) && channel->device->await)
         channel->device->await(channel->device);
@@ -676,6 +688,7 @@ int fuse_front_run(struct client *client, const struct fuse_options *options)
     struct fuse_front *front = mem_zalloc(sizeof *front);
     fuse_front_init(front, client, options);
     fuse_machine_look(&front->machine);
+    front->follow = options->stays ? NULL : follow_new();
     if (resumes)
         front_resume(front);
     else
@@ -687,6 +700,9 @@ int fuse_front_run(struct client *client, const struct fuse_options *options)
     }
     if (front->result < 0)
         (void)!fuse_front_unmount(options->mountpoint);
+    if (front->follow)
+        follow_free(front->follow);
+    front->follow = NULL;
     front_drain(front);
     log_info("fuse-end", "mountpoint=%s next=%s", options->mountpoint,
              front->leaves ? "another daemon" : "none");

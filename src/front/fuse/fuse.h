@@ -78,6 +78,7 @@ struct fuse_options {
      * tells who asks only if something is made, so opens take longer (again.c). */
     bool idmap;
     bool inode32;         /* show inode numbers of 32 bits */
+    bool stays;           /* it does not go to the core of a program (env/follow.h) */
     uint32_t switched;    /* features that the user wants otherwise than they are by default */
     uint32_t channels;    /* device descriptors served; 0: one */
     uint64_t share_bytes; /* for pages that programs read (share.c); 0: nothing is shared */

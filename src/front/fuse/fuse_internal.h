@@ -103,6 +103,7 @@ struct fuse_front {
     struct fuse_features features;
     struct fuse_handles handles;
     struct fuse_share *share;
+    struct follow *follow; /* NULL: this thread follows no program */
     struct fuse_dir_rest dir_rests[FUSE_DIR_RESTS];
     struct fuse_threads *threads;            /* in the kept memory */
     uint64_t named_ns[FUSE_NAMED];           /* see fuse_named_ns */
