@@ -118,6 +118,8 @@ bool client_is_open(struct client *client, uint64_t ino);
 uint32_t client_uses(struct client *client, uint64_t ino, enum client_use use);
 /* Can a program store into mapped pages of the inode? */
 bool client_is_mixed(struct client *client, uint64_t ino);
+/* Is the write lease ours alone, and not being recalled? */
+bool client_writes_alone(struct client *client, uint64_t ino);
 /* Is the file being opened for writing, so that this may be so at any moment? */
 bool client_may_mix(struct client *client, uint64_t ino);
 

@@ -791,8 +791,8 @@ void client_pages_give(struct client_inode *pages)
     client_inode_put(pages);
 }
 
-bool client_stores_alone(struct client *client, uint64_t ino)
+bool client_writes_alone(struct client *client, uint64_t ino)
 {
     const struct client_inode *inode = client_inode_find(client, ino);
-    return inode && stores_unseen(inode) && held_alone(inode);
+    return inode && held_alone(inode);
 }

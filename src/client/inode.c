@@ -131,8 +131,16 @@ void client_inode_lazy_mtime(struct client_inode *inode, struct file_time mtime)
     send_later(inode);
 }
 
-/* Under late_lock. */
-static may_yield int send_late(struct client_inode *inode, uint32_t flags)
+/* Has the server refused the late time, because an earlier write of ours came just before it? */
+static bool is_crossed(const struct client_inode *inode, const struct meta_call *meta)
+{
+    const struct file_time set = meta->rep.attr.mtime;
+    return set.ns == inode->behind.told_mtime.ns && set.ns < meta->req.mtime.ns &&
+           inode->mtime_lazy.ns != 0;
+}
+
+/* 1: it was crossed, and is to be sent again. */
+static may_yield int send_late_once(struct client_inode *inode, uint32_t flags)
 {
     struct wire_attr attr;
     struct meta_call meta = {.type = RPC_GROW, .req = {.ino = inode->ino, .flags = flags}};
@@ -146,11 +154,26 @@ static may_yield int send_late(struct client_inode *inode, uint32_t flags)
     int result = meta_call_attr(inode->client, NULL, &meta, &attr);
     if (result != -ERR_CANCELED && result != -EIO)
         inode->unsure -= MIN(unsure, inode->unsure);
+    if (result == 0 && is_crossed(inode, &meta)) {
+        inode->mtime_change = attr.change;
+        kept_mtime_note(inode);
+        send_later(inode);
+        return 1;
+    }
     if (result != -ERR_CANCELED)
         client_inode_told(inode, meta.req.mtime, meta.req.mtime); /* or nobody will ever know */
     if (inode->unsure > 0)
         send_later(inode); /* with its age: others may have set a time since */
     return result;
+}
+
+/* Under late_lock. Writes that are sent from now on have the late time, so they do not cross it. */
+static may_yield int send_late(struct client_inode *inode, uint32_t flags)
+{
+    int result = send_late_once(inode, flags);
+    if (result == 1)
+        result = send_late_once(inode, 0);
+    return MIN(result, 0);
 }
 
 int client_inode_send_late(struct client_inode *inode)

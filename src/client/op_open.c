@@ -158,6 +158,11 @@ bool client_is_mixed(struct client *client, uint64_t ino)
     return inode && inode->mixed_files > 0;
 }
 
+bool client_stores_alone(struct client *client, uint64_t ino)
+{
+    return client_is_mixed(client, ino) && client_writes_alone(client, ino);
+}
+
 bool client_may_mix(struct client *client, uint64_t ino)
 {
     const struct client_inode *inode = client_inode_find(client, ino);

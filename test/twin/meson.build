@@ -8,5 +8,7 @@ foreach fault : ['none', 'stale', 'append', 'create', 'list']
   test('twin-' + fault, twin, args: [length, '--plant', fault, meson.current_build_dir(),
     meson.current_build_dir()], suite: 'unit', timeout: 120)
 endforeach
-# Programs at the end of one file; see ends.c.
-ends = executable('ends', files('ends.c'), include_directories: inc, link_with: base_lib)
+# Programs that work on one file at once; see crew.h.
+foreach name : ['cells', 'ends']
+  executable(name, files(name + '.c', 'crew.c'), include_directories: inc, link_with: base_lib)
+endforeach

@@ -25,9 +25,12 @@
  *     call has ended when its thread asks again, or ANSWER_LATE_NS after its answer.
  * C4. No answer shows the time of a write while the kernel may take one from before. It would drop
  *     ours, and show the older time again until the write has ended.
+ * C5. While bytes are changed without the write lease alone, the kernel has no valid attributes of
+ *     the file. Other mounts may show the new size and times before our answer.
  *
- * Limits. A visit still brings the count of links (sizes.c). And the kernel misses a name that
- * another mount adds during C3. If that is removed here at once, its count is too low. */
+ * Limits. With that lease they may do so, too, if the writer stands still after our answer.
+ * A visit still brings the count of links (sizes.c). And the kernel misses a name that another
+ * mount adds during C3. If that is removed here at once, its count is too low. */
 #include "front/fuse/changed.h"
 
 #include <sys/stat.h>
@@ -97,6 +100,28 @@ void fuse_times_show(struct fuse_request *request, const struct wire_attr *attr)
         given->ctime.ns = 0;
 }
 
+void fuse_edit_begins(struct fuse_request *request, struct fuse_edit *edit, uint64_t ino)
+{
+    struct fuse_front *front = request->front;
+    const uint64_t given_ns = given_of(request, ino)->ns;
+    edit->ino = ino;
+    list_push_back(&front->edits, &edit->link);
+    if (given_ns >= front->forgot_ns[hash_u64(ino) % FUSE_NAMED] &&
+        env_now_ns() < given_ns + client_keep_max_ns(front->client) &&
+        !client_writes_alone(front->client, ino))
+        fuse_forget_attr(request, ino);
+}
+
+static bool is_edited(const struct fuse_front *front, uint64_t ino)
+{
+    const struct fuse_edit *edit;
+    list_for_each (edit, &front->edits, link) {
+        if (edit->ino == ino)
+            return true;
+    }
+    return false;
+}
+
 void fuse_name_changed(struct fuse_request *request, uint64_t node,
                        const struct client_place *place)
 {
@@ -149,6 +174,8 @@ uint64_t fuse_keep_attr_ns(const struct fuse_request *request, const struct wire
         return 0; /* D1 in inodes.c */
     if ((row->ns >= request->begun_ns && row->ino != 0) || given->read_ns > request->begun_ns)
         return 0; /* C2 */
+    if (is_edited(request->front, attr->ino))
+        return 0; /* C5 */
     const uint64_t keep_ns = client_keep_attr_ns(request->front->client, attr, request->begun_ns);
     if (row->ino == attr->ino && keep_ns > 0)
         row->thread = thread != 0 && (row->thread == 0 || row->thread == thread) ? thread : SEVERAL;

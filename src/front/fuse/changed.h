@@ -33,6 +33,18 @@ struct fuse_losing {
     uint32_t thread;
 };
 
+/* A request that changes the bytes of a file (C5). It lies in its handler's memory. */
+struct fuse_edit {
+    struct list link; /* in front->edits */
+    uint64_t ino;
+};
+/* Before the client is called, and when it has returned. */
+may_yield void fuse_edit_begins(struct fuse_request *request, struct fuse_edit *edit, uint64_t ino);
+static inline void fuse_edit_ends(struct fuse_edit *edit)
+{
+    list_remove(&edit->link);
+}
+
 /* The kernel is about to drop all answers about the inode that are under way. */
 void fuse_answers_dropped(struct fuse_front *front, uint64_t ino);
 /* Before the answer to a rename of this inode, or to a change of its extended attributes. */

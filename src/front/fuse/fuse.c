@@ -496,6 +496,7 @@ void fuse_front_init(struct fuse_front *front, struct client *client,
     list_init(&front->waiting);
     list_init(&front->holds);
     list_init(&front->drops);
+    list_init(&front->edits);
     list_init(&front->stores);
     list_init(&front->probes);
     list_init(&front->visits);

@@ -442,8 +442,10 @@ static void writes_wait(void)
 {
     struct writer_plan plan = {0, 50000};
     const uint64_t version = test.version;
-    late_writer(&plan); /* a mount that is alone pays nothing */
-    CHECK(test.version == version);
+    late_writer(&plan); /* C5 in changed.c: it has no lease yet */
+    CHECK(test.version == version + 1);
+    late_writer(&plan); /* a mount that is alone pays nothing more */
+    CHECK(test.version == version + 1);
 
     (void)grown_by(100);
     late_writer(&plan);

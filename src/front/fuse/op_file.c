@@ -237,7 +237,11 @@ static may_yield int write_part(struct fuse_request *request, struct client_file
     /* The kernel also cuts a write through pages at the end of a page that it lacks. */
     bool more = in->size > request->front->features.io_bytes - 4096 ||
                 (!is_direct(file, in) && (in->offset + in->size) % 4096 == 0);
-    return appends ? client_append(file, data, more) : client_write(file, in->offset, data);
+    struct fuse_edit edit;
+    fuse_edit_begins(request, &edit, request->head.nodeid);
+    result = appends ? client_append(file, data, more) : client_write(file, in->offset, data);
+    fuse_edit_ends(&edit);
+    return result;
 }
 
 /* An append through pages. The kernel has put the bytes at the end that it knows, and another mount
@@ -455,15 +459,18 @@ static may_yield int make_hole(struct fuse_request *request, struct client_file 
 int fuse_op_fallocate(struct fuse_request *request)
 {
     struct fuse_fallocate_in in;
+    struct fuse_edit edit;
     struct client_file *file;
     int result = take_file(request, &in, sizeof in, &file);
     if (result < 0)
         return result;
     fuse_latch_passed(request, request->head.nodeid);
+    fuse_edit_begins(request, &edit, request->head.nodeid);
     if (in.mode & (FALLOC_FL_PUNCH_HOLE | FALLOC_FL_ZERO_RANGE))
         result = make_hole(request, file, &in);
     else
         result = client_fallocate(file, in.mode, in.offset, in.length);
+    fuse_edit_ends(&edit);
     if (request->replied) /* W2 in patience.c */
         return result;
     if (result == 0)
@@ -492,7 +499,10 @@ static may_yield int copy_safely(struct fuse_request *request, struct client_fil
 {
     if (client_file_is_mixed(to) && shares_pages(to, in->off_out, in->len))
         return -EOPNOTSUPP;
+    struct fuse_edit edit;
+    fuse_edit_begins(request, &edit, in->nodeid_out);
     const int copied = client_copy(from, in->off_in, to, in->off_out, in->len);
+    fuse_edit_ends(&edit);
     if (request->replied) /* W2 in patience.c */
         return -ERR_CANCELED;
     if (copied <= 0 || !shares_pages(to, in->off_out, (uint64_t)copied))
