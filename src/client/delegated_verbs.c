@@ -422,7 +422,8 @@ static bool is_simple_growth(const struct image_inode *file, const struct wire_m
     const bool is_inline = file->attr.flags & ATTR_INLINE;
     if (!S_ISREG(file->attr.mode) || (req->flags & ~known) ||
         (req->change != 0 && req->change < file->taken) ||
-        (req->age_ns != 0 && req->offset < file->modified))
+        (req->age_ns != 0 && req->offset < file->modified) ||
+        (!file->writer && req->mtime.ns != 0 && req->mtime.ns < file->attr.mtime.ns))
         return false;
     if (!(req->flags & META_WRITTEN))
         return req->size == 0 && !(req->flags & META_HOLES) &&

@@ -14,16 +14,16 @@
  *     read of pages pages; but if the file is open for reading and writing, programs may store into
  *                    mapped pages, and nobody tells us: then the write lease, alone
  *
- * A recall waits until all reads and writes that use what is recalled have ended. While it waits
- * for the kernel to drop its pages, further ones may not wait for it in turn: the kernel has locked
- * the page of each such request, and the notification waits for that page. So they are served, and
- * the adapter drops their pages by itself when they have ended (held_pages_last). That may write
- * what programs have stored there meanwhile, so such writes do not wait, either.
+ * A recall waits until all reads and writes that use what is recalled have ended. One of pages
+ * waits for no write: that may wait for a recall of another mount's pages. While the kernel drops
+ * pages, further requests may not wait for the recall in turn: the drop waits for their locked
+ * pages. So they are served, and the adapter drops their pages when they have ended
+ * (held_pages_last). That may write what programs have stored there, so such writes do not wait.
  *
  * Invariants.
  * H1. A write reaches a server only between held_take_writer and held_give.
- * H2. A recall is answered only when users is 0, times that were kept back are sent, and the
- *     adapter has dropped its pages.
+ * H2. A recall of the lease is answered only when users is 0, times that were kept back are
+ *     sent, and the adapter has dropped its pages.
  * H4. The write lease is good for META_LEASE_NS from when we asked a question whose answer named
  *     us. A server that we do not hear takes it from us after that time (L10 in meta/writer.c).
  * H3. An answer to a question that was sent before the last recall grants nothing (K6 in known.c).
@@ -97,7 +97,7 @@
  *     grants nothing once we have given the lease up, even if it has a later change number. Nor do
  *     we ask it then: the server may not have our answer to the recall yet.
  *
- * Limits. A recall of pages waits for reads and writes for CLIENT_PAGES_NS at most, but for its own
+ * Limits. A recall of pages waits for the adapter for CLIENT_PAGES_NS at most, but for its own
  * drop without an end. One of the write lease says after BUSY_NS that it is still at work. */
 #include "client/client_internal.h"
 
@@ -280,7 +280,7 @@ void held_give(struct client_inode *inode)
 {
     struct client_held *held = &inode->held;
     assert(held->users > 0);
-    if (--held->users == 0 || held->users == held->lent)
+    if (--held->users == held->lent || held->lent == 0)
         waitq_wake_all(&held->wait);
 }
 
@@ -396,7 +396,7 @@ uint32_t held_hurry_flags(const struct client_inode *inode)
     const bool may_have = held->writer == CLIENT_WRITES_ALONE ||
                           held->recalls > held->page_recalls || (inode->restored && !has_given_up);
     return (hurries && may_have ? META_WRITER_STILL : 0) |
-           (hurries || held->users > 0 ? META_YIELDS : 0);
+           (hurries || held->users > 0 || held->page_recalls > 0 ? META_YIELDS : 0); /* H5 */
 }
 
 static may_yield int get_writer(struct client_inode *inode, bool alone)
@@ -602,7 +602,8 @@ static may_yield bool drain(struct client_inode *inode, bool writer, uint64_t de
         const bool latched = writer && held->latched && !may_cross && !PLANT(FUSE_CALL_UNAWAITED);
         const bool can_shed = held->writer == CLIENT_WRITES_ALONE && !PLANT(CLIENT_SHED_OUTLASTS);
         const bool sheds = held->sheds > 0 && (!writer || can_shed);
-        const bool used = held->users > (stuck ? held->lent : 0) || sheds || latched; /* H16-H20 */
+        const bool busy = writer ? held->users > (stuck ? held->lent : 0) : held->lent > 0;
+        const bool used = busy || sheds || latched; /* H5, H16, H18, H20 */
         if (latched)
             inode->client->latched(inode->client->forget_context, inode->ino);
         if (!used && env_now_ns() >= held->part_until)
@@ -738,7 +739,7 @@ int held_recall(struct client_inode *inode, const struct wire_recall_req *req)
     bool drained = drain(inode, writer, deadline_ns);
     int result = -ERR_BUSY;
     if (drained || !writer || only_ships_again(inode)) {
-        result = give_up(inode, writer, drained);
+        result = give_up(inode, writer, drained && (writer || held->users == 0));
         /* Also what was asked while it was served grants nothing. */
         known_recalled(client, inode->ino,
                        writer ? MAX(req->change, inode->attr.change) : req->change);

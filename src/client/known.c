@@ -203,7 +203,9 @@ static bool is_ours(const struct client_inode *inode, const struct meta_call *me
 /* The same for a write without the lease. The adapter knows the size, but keeps no page of it. */
 static bool is_our_small_write(const struct client_inode *inode, const struct meta_call *meta)
 {
-    return meta->type == RPC_INLINE_WRITE && meta->rep.attr.change == inode->attr.change + 1 &&
+    const struct wire_attr *attr = &meta->rep.attr; /* of now, if the request was repeated */
+    return meta->type == RPC_INLINE_WRITE && attr->change == inode->attr.change + 1 &&
+           attr->size == MAX(inode->attr.size, meta->req.offset + meta->value.bytes) &&
            life_of(inode, &meta->call) == inode->attr_life;
 }
 

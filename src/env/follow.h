@@ -9,12 +9,11 @@
 struct follow;
 
 /* For the calling thread, which makes all further calls. Without the right to raise its own
- * priority (CAP_SYS_NICE or RLIMIT_NICE), nothing is ever changed. */
+ * priority (CAP_SYS_NICE or RLIMIT_NICE), nothing is ever changed. It lasts as long as the process:
+ * nobody may wait for its guard, which may wait for a caller. */
 struct follow *follow_new(void);
 /* A request has come, and its caller sleeps until the answer. caller: a thread, as /proc numbers
  * it. is_small: else its bytes are work enough for two cores. */
 void follow_note(struct follow *follow, uint32_t caller, bool is_small);
-/* The thread has its policy and its cores again. Blocks for a few milliseconds. */
-void follow_free(struct follow *follow);
 
 #endif

@@ -19,6 +19,8 @@
 #define PATIENCE_NS (30 * NS_PER_S)
 #define NEVER_NS    (100 * NS_PER_MS)
 
+static struct follow *follow;
+
 static uint64_t now_ns(void)
 {
     struct timespec now;
@@ -58,7 +60,7 @@ static bool may_follow(void)
 }
 
 /* Requests come from so many callers in turns. True: the server was bound within that time. */
-static bool stream_binds(struct follow *follow, uint32_t callers, bool is_small, uint64_t ns)
+static bool stream_binds(uint32_t callers, bool is_small, uint64_t ns)
 {
     const uint32_t threads[] = {(uint32_t)gettid(), (uint32_t)getppid()};
     const uint64_t end_ns = now_ns() + ns;
@@ -95,13 +97,13 @@ static void heir_main(void *arg)
 }
 
 /* F5. True: the new thread had inherited the policy. */
-static bool heir_is_released(struct follow *follow, int cores)
+static bool heir_is_released(int cores)
 {
     struct linux_thread *thread;
     struct heir heir;
     sem_init(&heir.begun, 0, 0);
     sem_init(&heir.may_end, 0, 0);
-    assert_true(stream_binds(follow, 1, true, PATIENCE_NS));
+    assert_true(stream_binds(1, true, PATIENCE_NS));
     assert_int_equal(linux_thread_start("heir", heir_main, &heir, &thread), 0);
     while (sem_wait(&heir.begun) < 0)
         continue;
@@ -115,40 +117,37 @@ static bool heir_is_released(struct follow *follow, int cores)
 static void stream_binds_until_it_ends(void **state)
 {
     const int cores = core_count(0);
-    struct follow *follow = follow_new();
     const uint64_t end_ns = now_ns() + NS_PER_S;
     const bool may = may_follow();
     if (!may)
-        assert_false(stream_binds(follow, 1, true, NEVER_NS));
-    while (may && !heir_is_released(follow, cores) && now_ns() < end_ns)
+        assert_false(stream_binds(1, true, NEVER_NS));
+    while (may && !heir_is_released(cores) && now_ns() < end_ns)
         continue; /* on a busy machine, the tick may end first each time */
-    follow_free(follow);
     assert_int_equal(core_count(0), cores);
 }
 
 static void others_bind_nothing(void **state)
 {
-    struct follow *follow = follow_new();
-    assert_false(stream_binds(follow, 2, true, NEVER_NS));
-    assert_false(stream_binds(follow, 1, false, NEVER_NS));
-    follow_free(follow);
+    assert_false(stream_binds(2, true, NEVER_NS));
+    assert_false(stream_binds(1, false, NEVER_NS));
 }
 
 /* F4 */
 static void chosen_policy_stays(void **state)
 {
-    struct follow *follow = follow_new();
-    const int policy = set_policy(SCHED_BATCH) ? SCHED_BATCH : SCHED_IDLE;
-    assert_false(stream_binds(follow, 1, true, NEVER_NS));
-    follow_free(follow);
+    const int before = sched_getscheduler(0),
+              policy = set_policy(SCHED_BATCH) ? SCHED_BATCH : SCHED_IDLE;
+    assert_false(stream_binds(1, true, NEVER_NS));
     assert_int_equal(sched_getscheduler(0), policy);
+    assert_true(set_policy(before));
 }
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(stream_binds_until_it_ends),
-                                       cmocka_unit_test(others_bind_nothing),
-                                       cmocka_unit_test(chosen_policy_stays)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(others_bind_nothing),
+                                       cmocka_unit_test(chosen_policy_stays),
+                                       cmocka_unit_test(stream_binds_until_it_ends)};
+    follow = follow_new();
     if (is_bound(0))
         return 77; /* skipped: whoever has started us has done that */
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -14,9 +14,11 @@
  * second is modelled. So a stall that the code ends by such a timeout is a deadlock here.
  * Left out. Shared leases, B's pages, leases on attributes, closes, a new primary, a new process
  * (H20, H21), bytes that wait in behind.c, two recalls of pages at once (H17). Pages beside fences
- * (H23). The deadline of a drain of pages. A CREATE that finds the file.
+ * (H23). The deadline of a drain of pages. A CREATE that finds the file. A drop goes around a
+ * READ that waits for the lease (front/fuse/notify.c), but not around a WRITE that has its page
+ * locked. So the model's READ is awaited, and stands for both.
  * Rules. H27 keeps P1, and so do H4 and L10 if A is silent. H26 keeps P2 and P3. L8 keeps P4. H16,
- * H25, L4 and the exception in L8 keep P5.
+ * H25 and L4 keep P5.
  *
  * Properties.
  *  P1 While B has the lease, A does not believe that it has it.               (Watch)
@@ -37,7 +39,6 @@
  *  wrong: BUG_LEASE_FROM_ANSWER WRITES=1 SILENCES=1
  *  wrong: BUG_NEVER_CROSSED WRITES=1 FENCES=1
  *  wrong: BUG_HOLDER_OVERTAKES WRITES=2
- *  wrong: BUG_HURRY_IGNORED WRITES=1 SILENCES=1
  *  wrong: BUG_MIXES_WITHOUT_LEASE OPENS=1 READS=1
  *  wrong: BUG_DROP_SILENT READS=1 STORES=1
  *  wrong: BUG_DROP_UNCOUNTED READS=2
@@ -144,6 +145,7 @@ byte restored = 2 * RESTORED; /* it counts down with each lease that is given up
 #define LEASE_RECALLED (serving == DROP || serving == DRAIN || serving == FLUSH || \
                         drop_for_writer != NONE)
 #define MUST_HURRY (alone || restored > 0 || (recalls > 0 && agains))
+#define YIELDS     (MUST_HURRY || users > 0 || of_pages == BEGUN)
 #ifdef BUG_STILL_AFTER_END
 #define STILL MUST_HURRY
 #else
@@ -205,8 +207,6 @@ inline go_on(request, who) {
 #define HURRIES (for_lease.still || for_lease.yields)
 #if defined(BUG_HOLDER_OVERTAKES)
 #define A_IS_EARLY false
-#elif defined(BUG_HURRY_IGNORED)
-#define A_IS_EARLY (writer == NONE && first == B)
 #else
 #define A_IS_EARLY (writer == NONE && first == B && !HURRIES) /* L8 */
 #endif
@@ -321,11 +321,11 @@ inline forget(q) {
 inline ask_writer() {
     d_step { for_lease.state == NONE -> /* writer_lock */
         for_lease.state = ASKED; for_lease.term = NEW;
-        for_lease.still = STILL; for_lease.yields = (users > 0 || MUST_HURRY) };
+        for_lease.still = STILL; for_lease.yields = YIELDS };
     if
     :: d_step { for_lease.state == ANSWERED -> learn(for_lease, true); forget(for_lease) }
     :: d_step { for_lease.state == CROSSED -> forget(for_lease) };
-        recall != WAITS || STILL || (users == 0 && !MUST_HURRY)
+        recall != WAITS || STILL || !YIELDS
     fi
 }
 
@@ -450,7 +450,7 @@ active proctype RecallOfPages()
     do
     :: atomic { of_pages == ASKED -> of_pages = BEGUN; known_recalled(of_pages_change); recalls++;
         drop_for_pages = pages && !mixed; !drop_for_pages;
-        drains++; users == 0 && !sheds; /* H16 */
+        drains++; lent == 0 && !sheds; /* H16 */
         pages = 0; ends++ }
         d_step { ends--; known_recalled(of_pages_change); recalls--; drains--;
             of_pages = ANSWERED; of_pages_change = 0 }

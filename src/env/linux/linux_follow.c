@@ -58,7 +58,6 @@ struct follow {
     uint64_t streak_ns; /* when it began */
     uint64_t ticks;     /* of this stream; the guard's own */
     atomic_bool is_on;  /* the server sets it, and the guard clears it */
-    atomic_bool ends;
     atomic_uint caller;
     atomic_uint own; /* counts of requests */
     atomic_uint others;
@@ -132,7 +131,7 @@ static bool tick(struct follow *follow)
     pause_for(TICK_NS);
     const uint32_t own = follow->own - own_before, others = follow->others - others_before;
     follow->ticks++;
-    return !follow->ends && own >= TICK_NS / GAP_NS && others <= own / OTHERS_SHARE;
+    return own >= TICK_NS / GAP_NS && others <= own / OTHERS_SHARE;
 }
 
 /* The server stays with the caller until that one moves (F1). True: the stream goes on. */
@@ -153,18 +152,19 @@ static bool stay_with_caller(struct follow *follow, const cpu_set_t *cores)
     return goes_on;
 }
 
-static void follow_stream(struct follow *follow)
+/* True: the server may have been bound. *ret_cores: what it had before. */
+static bool follow_stream(struct follow *follow, cpu_set_t *ret_cores)
 {
     cpu_set_t cores;
     bool has_begun = false;
     while (sched_getscheduler(follow->server) == SCHED_OTHER && /* F4 */
            sched_getaffinity(follow->server, sizeof cores, &cores) == 0 && CPU_COUNT(&cores) > 1) {
         has_begun = true;
+        *ret_cores = cores;
         if (!stay_with_caller(follow, &cores))
             break;
     }
-    if (has_begun)
-        release_heirs(&cores);
+    return has_begun;
 }
 
 /* Anybody may take SCHED_IDLE, but not all may leave it. The guard has the server's rights. */
@@ -173,21 +173,36 @@ static bool may_return(void)
     return set_policy(0, SCHED_IDLE) && set_policy(0, SCHED_OTHER);
 }
 
+/* heirs: NULL, or the cores for a thread that was still being made when the stream ended (F5). */
+static void await_stream(struct follow *follow, const cpu_set_t *heirs)
+{
+    struct timespec end;
+    clock_gettime(CLOCK_MONOTONIC, &end);
+    end.tv_sec++;
+    if (heirs && sem_clockwait(&follow->wanted, CLOCK_MONOTONIC, &end) == 0)
+        return;
+    if (heirs)
+        release_heirs(heirs);
+    while (sem_wait(&follow->wanted) < 0)
+        continue;
+}
+
 static void guard_main(void *arg)
 {
     struct follow *follow = arg;
+    cpu_set_t cores;
     uint64_t calm_ns = 0;
+    bool was_bound = false;
     if (!may_return())
         return; /* is_on stays, so nobody asks again */
-    while (!follow->ends) {
-        if (sem_wait(&follow->wanted) < 0 || follow->ends)
-            continue;
+    for (;;) {
+        await_stream(follow, was_bound ? &cores : NULL);
         follow->ticks = 0;
-        follow_stream(follow);
-        const bool soon = follow->ticks <= SOON_TICKS;
-        calm_ns = soon ? MIN(2 * calm_ns + TICK_NS, CALM_MAX_NS) : 0; /* F3 */
-        for (uint64_t ns = 0; ns < calm_ns && !follow->ends; ns += 8 * TICK_NS)
-            pause_for(MIN(calm_ns - ns, 8 * TICK_NS));
+        was_bound = follow_stream(follow, &cores);
+        if (was_bound)
+            release_heirs(&cores);
+        calm_ns = follow->ticks <= SOON_TICKS ? MIN(2 * calm_ns + TICK_NS, CALM_MAX_NS) : 0;
+        pause_for(calm_ns); /* F3 */
         follow->is_on = false;
     }
 }
@@ -232,14 +247,4 @@ void follow_note(struct follow *follow, uint32_t caller, bool is_small)
         if (now_ns() < follow->streak_ns + STREAK * GAP_NS)
             stream_begins(follow);
     }
-}
-
-void follow_free(struct follow *follow)
-{
-    follow->ends = true;
-    (void)sem_post(&follow->wanted);
-    if (follow->guard)
-        linux_thread_join(follow->guard);
-    (void)sem_destroy(&follow->wanted);
-    mem_free(follow);
 }

@@ -39,8 +39,9 @@
 #include "base/plant.h"
 #include "front/fuse/fuse_internal.h"
 
-#define SEVERAL   UINT32_MAX
-#define FORGET_NS (50 * NS_PER_MS) /* the same rename may have the directory locked */
+#define SEVERAL        UINT32_MAX
+#define SEVERAL_INODES UINT64_MAX
+#define FORGET_NS      (50 * NS_PER_MS) /* the same rename may have the directory locked */
 
 static struct fuse_changed *row_of(const struct fuse_request *request, uint64_t ino)
 {
@@ -100,16 +101,22 @@ void fuse_times_show(struct fuse_request *request, const struct wire_attr *attr)
         given->ctime.ns = 0;
 }
 
+static bool may_be_kept(const struct fuse_front *front, const struct fuse_given *given)
+{
+    return given->ino != 0 && env_now_ns() < given->ns + client_keep_max_ns(front->client);
+}
+
 void fuse_edit_begins(struct fuse_request *request, struct fuse_edit *edit, uint64_t ino)
 {
     struct fuse_front *front = request->front;
-    const uint64_t given_ns = given_of(request, ino)->ns;
+    struct fuse_given *given = given_of(request, ino);
     edit->ino = ino;
     list_push_back(&front->edits, &edit->link);
-    if (given_ns >= front->forgot_ns[hash_u64(ino) % FUSE_NAMED] &&
-        env_now_ns() < given_ns + client_keep_max_ns(front->client) &&
-        !client_writes_alone(front->client, ino))
-        fuse_forget_attr(request, ino);
+    if (!may_be_kept(front, given) || (given->ino != ino && given->ino != SEVERAL_INODES) ||
+        client_writes_alone(front->client, ino))
+        return;
+    given->ino = given->ino == ino ? 0 : SEVERAL_INODES;
+    fuse_forget_attr(request, ino);
 }
 
 static bool is_edited(const struct fuse_front *front, uint64_t ino)
@@ -183,6 +190,8 @@ uint64_t fuse_keep_attr_ns(const struct fuse_request *request, const struct wire
         if (given->ctime.ns == 0 || !is_for_others(given, thread))
             given->ctime = attr->ctime;
         given->thread = is_for_others(given, thread) ? SEVERAL : thread;
+        const bool has_other = may_be_kept(request->front, given) && given->ino != attr->ino;
+        given->ino = has_other ? SEVERAL_INODES : attr->ino;
         given->ns = env_now_ns();
     }
     return keep_ns;

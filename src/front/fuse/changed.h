@@ -22,6 +22,7 @@ struct fuse_changed {
 struct fuse_given {
     uint64_t ns;            /* when attributes were given last that the kernel may keep, */
     uint32_t thread;        /* and to whom within ANSWER_LATE_NS before; UINT32_MAX: several */
+    uint64_t ino;           /* whose it may still keep; 0: nobody's; UINT64_MAX: several */
     uint64_t read_ns;       /* when a read has last moved a time of access */
     struct file_time ctime; /* in the oldest one that the kernel may take; 0: there is none */
 };

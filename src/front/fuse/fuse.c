@@ -701,9 +701,6 @@ int fuse_front_run(struct client *client, const struct fuse_options *options)
     }
     if (front->result < 0)
         (void)!fuse_front_unmount(options->mountpoint);
-    if (front->follow)
-        follow_free(front->follow);
-    front->follow = NULL;
     front_drain(front);
     log_info("fuse-end", "mountpoint=%s next=%s", options->mountpoint,
              front->leaves ? "another daemon" : "none");

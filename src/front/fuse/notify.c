@@ -194,6 +194,14 @@ bool fuse_send_size(struct fuse_front *front, uint64_t ino, uint64_t size)
 
 /* ---- attributes and pages -------------------------------------------------------------------- */
 
+/* Returns where its end is to be noted. */
+static uint64_t *forgetting_begins(struct fuse_front *front, uint64_t ino)
+{
+    uint64_t *forgot_ns = &front->forgot_ns[hash_u64(ino) % FUSE_NAMED];
+    *forgot_ns = env_now_ns() + NS_PER_S;
+    return forgot_ns;
+}
+
 /* from < 0: no pages; bytes 0: all from there on. */
 static may_yield int64_t invalidate(struct fuse_front *front, struct fuse_device *device,
                                     uint64_t ino, int64_t from, int64_t bytes)
@@ -205,9 +213,8 @@ static may_yield int64_t invalidate(struct fuse_front *front, struct fuse_device
         .error = FUSE_NOTIFY_INVAL_INODE,
     };
     struct iovec parts[2] = {{&head, sizeof head}, {&what, sizeof what}};
-    uint64_t *forgot_ns = &front->forgot_ns[hash_u64(ino) % FUSE_NAMED];
+    uint64_t *forgot_ns = forgetting_begins(front, ino);
     const uint64_t began_ns = env_now_ns();
-    *forgot_ns = began_ns + NS_PER_S; /* until it has ended */
     if (from < 0)
         fuse_answers_dropped(front, ino);
     int64_t sent = from < 0 ? device->writev(device, parts, 2) : device->notify(device, parts, 2);
@@ -248,6 +255,7 @@ static may_yield int64_t try_drop(struct fuse_front *front, struct fuse_device *
     struct page_drop *drop = mem_alloc(sizeof *drop);
     *drop = (struct page_drop){.front = front, .device = device, .span = span};
     waitq_init(&drop->wait);
+    (void)forgetting_begins(front, span.ino); /* other fibers run first */
     fiber_spawn("fuse-drop", page_drop_fiber, drop);
     do
         (void)waitq_wait(&drop->wait, env_now_ns() + PARKED_NS);
