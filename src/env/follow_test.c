@@ -10,7 +10,6 @@
 
 #include <sched.h>
 #include <semaphore.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "env/follow.h"
@@ -20,13 +19,6 @@
 #define NEVER_NS    (100 * NS_PER_MS)
 
 static struct follow *follow;
-
-static uint64_t now_ns(void)
-{
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * NS_PER_S + (uint64_t)now.tv_nsec;
-}
 
 static int core_count(pid_t thread)
 {
@@ -63,8 +55,8 @@ static bool may_follow(void)
 static bool stream_binds(uint32_t callers, bool is_small, uint64_t ns)
 {
     const uint32_t threads[] = {(uint32_t)gettid(), (uint32_t)getppid()};
-    const uint64_t end_ns = now_ns() + ns;
-    for (uint32_t i = 0; now_ns() < end_ns; i++) {
+    const uint64_t end_ns = linux_now_ns() + ns;
+    for (uint32_t i = 0; linux_now_ns() < end_ns; i++) {
         follow_note(follow, threads[i % callers], is_small);
         if (is_bound(0))
             return true;
@@ -74,9 +66,9 @@ static bool stream_binds(uint32_t callers, bool is_small, uint64_t ns)
 
 static void await_release(pid_t thread, int cores)
 {
-    const uint64_t end_ns = now_ns() + PATIENCE_NS;
+    const uint64_t end_ns = linux_now_ns() + PATIENCE_NS;
     while (sched_getscheduler(thread) != SCHED_OTHER || core_count(thread) != cores)
-        assert_true(now_ns() < end_ns);
+        assert_true(linux_now_ns() < end_ns);
 }
 
 struct heir {
@@ -117,11 +109,11 @@ static bool heir_is_released(int cores)
 static void stream_binds_until_it_ends(void **state)
 {
     const int cores = core_count(0);
-    const uint64_t end_ns = now_ns() + NS_PER_S;
+    const uint64_t end_ns = linux_now_ns() + NS_PER_S;
     const bool may = may_follow();
     if (!may)
         assert_false(stream_binds(1, true, NEVER_NS));
-    while (may && !heir_is_released(cores) && now_ns() < end_ns)
+    while (may && !heir_is_released(cores) && linux_now_ns() < end_ns)
         continue; /* on a busy machine, the tick may end first each time */
     assert_int_equal(core_count(0), cores);
 }

@@ -217,13 +217,6 @@ struct follow *follow_new(void)
     return follow;
 }
 
-static uint64_t now_ns(void)
-{
-    struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * NS_PER_S + (uint64_t)now.tv_nsec;
-}
-
 static void stream_begins(struct follow *follow)
 {
     follow->is_on = true;
@@ -241,10 +234,10 @@ void follow_note(struct follow *follow, uint32_t caller, bool is_small)
         follow->caller = caller;
         follow->streak = 0;
     } else if (follow->streak++ == 0) {
-        follow->streak_ns = now_ns();
+        follow->streak_ns = linux_now_ns();
     } else if (follow->streak == STREAK) {
         follow->streak = 0;
-        if (now_ns() < follow->streak_ns + STREAK * GAP_NS)
+        if (linux_now_ns() < follow->streak_ns + STREAK * GAP_NS)
             stream_begins(follow);
     }
 }
