@@ -120,7 +120,7 @@ uint32_t client_uses(struct client *client, uint64_t ino, enum client_use use);
 bool client_is_mixed(struct client *client, uint64_t ino);
 /* Is the write lease ours alone, and not being recalled? */
 bool client_writes_alone(struct client *client, uint64_t ino);
-/* Is the file being opened for writing, so that this may be so at any moment? */
+/* Is the file being opened for writing? Then client_is_mixed may be true at any moment. */
 bool client_may_mix(struct client *client, uint64_t ino);
 
 /* ---- past the adapter's kernel ------------------------------------------------------------- */

@@ -25,10 +25,11 @@
  *     call has ended when its thread asks again, or ANSWER_LATE_NS after its answer.
  * C4. No answer shows the time of a write while the kernel may take one from before. It would drop
  *     ours, and show the older time again until the write has ended.
- * C5. While bytes are changed without the write lease alone, the kernel has no valid attributes of
- *     the file. Other mounts may show the new size and times before our answer.
+ * C5. Other mounts may show a write, a hole or a copy before our answer. So the kernel has no valid
+ *     attributes of the file meanwhile, unless the write lease is ours alone.
  *
- * Limits. With that lease they may do so, too, if the writer stands still after our answer.
+ * Limits. C5 does not cover writebacks. Under that lease, the kernel keeps old attributes for as
+ * long as the writer stands still after our answer.
  * A visit still brings the count of links (sizes.c). And the kernel misses a name that another
  * mount adds during C3. If that is removed here at once, its count is too low. */
 #include "front/fuse/changed.h"

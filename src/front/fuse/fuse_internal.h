@@ -129,8 +129,8 @@ struct fuse_front {
     uint32_t hold_count;
     struct fuse_opener openers[FUSE_AGAIN_COUNT]; /* by thread (again.c) */
     uint64_t slow_ns;              /* when the last slow request was answered (again.c) */
-    struct list drops;             /* of pages (notify.c), */
     struct list edits;             /* changes of bytes on their way to servers */
+    struct list drops;             /* of pages (notify.c), */
     struct waitq dropped;          /* and one has ended */
     uint32_t forgettings;          /* names that recalls wait for; each end wakes dropped */
     uint32_t crossed[FUSE_WAITED]; /* threads + 1 whose change was just refused (moved.c) */

@@ -225,7 +225,7 @@ static may_yield int64_t invalidate(struct fuse_front *front, struct fuse_device
     return sent;
 }
 
-/* It is freed by the last of its fiber and who waits for it. */
+/* Who waits for it frees it. If he has left, its fiber does. */
 struct page_drop {
     struct fuse_front *front;
     struct fuse_device *device;
