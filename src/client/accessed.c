@@ -34,6 +34,7 @@
 #include "base/assert.h"
 #include "base/hash.h"
 #include "base/plant.h"
+#include "client/may.h"
 #include "format/relatime.h"
 
 #define LATE_NS  NS_PER_S

@@ -47,6 +47,7 @@
 #include "base/plant.h"
 #include "client/client_internal.h"
 #include "client/kept_calls.h"
+#include "client/may.h"
 
 enum {
     RUNS_MAX = 64,      /* of an inode, before it waits */

@@ -105,7 +105,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/plant.h"
-#include "map/site.h"
+#include "client/may.h"
 
 #define BUSY_NS   (400 * NS_PER_MS)
 #define PART_NS   (50 * NS_PER_MS) /* the next part of an append comes within this time */
@@ -205,18 +205,6 @@ static bool has_writer(const struct client_inode *inode, bool alone)
         held->writer == CLIENT_WRITES_ALONE || (held->writer == CLIENT_SHARES_WRITES && !alone);
     /* A recall says that it is still ours, and waits for writes that the kernel makes for it. */
     return good && (held->recalls > 0 || env_now_ns() < held->writer_ns + META_LEASE_NS);
-}
-
-bool client_is_fixed(const struct client *client, const struct wire_attr *attr)
-{
-    const struct map_view *view = map_client_view(client->map);
-    return (attr->flags & ATTR_IMMUTABLE) || (view && map_view_retains(view, attr->volume));
-}
-
-bool client_is_received(const struct client *client, const struct wire_attr *attr)
-{
-    const struct map_view *view = map_client_view(client->map);
-    return view && !client->options.applies && map_view_receives(view, attr->volume);
 }
 
 bool held_alone(const struct client_inode *inode)

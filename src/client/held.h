@@ -80,10 +80,6 @@ bool held_alone(const struct client_inode *inode);
 bool held_writes(const struct client_inode *inode);
 /* Flags by which a request for the write lease does not wait for a recall that waits for us. */
 uint32_t held_hurry_flags(const struct client_inode *inode);
-/* Will servers refuse all changes of the file: is it immutable, or retained (map/retain.c)? */
-bool client_is_fixed(const struct client *client, const struct wire_attr *attr);
-/* May only the other site change it? Servers would refuse bytes that we keep back. */
-bool client_is_received(const struct client *client, const struct wire_attr *attr);
 /* Is the file at least as long as we know? Those who share the write lease only make it longer. */
 bool held_size(const struct client_inode *inode);
 /* Before an adapter is given bytes of [offset, end) that it may cache. The same results. */

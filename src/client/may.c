@@ -17,6 +17,7 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "client/client_internal.h"
+#include "client/may.h"
 #include "format/posix_acl.h"
 #include "map/rights.h"
 #include "map/site.h"
@@ -72,6 +73,18 @@ static may_yield int by_list(struct client *client, const struct client_cred *cr
         result |= acl_judge(&room->acl, &who, (uint32_t)want) == 0 ? want : 0;
     mem_free(room);
     return result;
+}
+
+bool client_is_fixed(const struct client *client, const struct wire_attr *attr)
+{
+    const struct map_view *view = map_client_view(client->map);
+    return (attr->flags & ATTR_IMMUTABLE) || (view && map_view_retains(view, attr->volume));
+}
+
+bool client_is_received(const struct client *client, const struct wire_attr *attr)
+{
+    const struct map_view *view = map_client_view(client->map);
+    return view && !client->options.applies && map_view_receives(view, attr->volume);
 }
 
 /* Who writes to a device, a pipe or a socket changes nothing in the file system. */

@@ -13,6 +13,7 @@
 
 #include "base/plant.h"
 #include "client/client_posix.h"
+#include "client/may.h"
 
 enum { ALLOCATE_WIDTH = 8 }; /* objects at a time */
 enum { PUNCH_TRIES = 4 };    /* each further one follows another cold start */

@@ -8,6 +8,7 @@
 #include <sys/stat.h>
 
 #include "base/assert.h"
+#include "client/may.h"
 #include "format/set_id.h"
 
 enum {
