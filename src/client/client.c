@@ -17,7 +17,7 @@
  *   delegated.c   directories in which the client answers by itself
  *   ahead.c       names that are asked for before a program wants them
  *   cache.c       file data on a local disk
- *   held.c        write leases, and pages that a kernel may keep
+ *   held*.c       write leases, and pages that a kernel may keep
  *   inode.c       inodes that are open or changed, lazy modification times
  *   dirty.c       what an fsync has to cover, also of closed files
  *   dropped.c     changes whose program was killed

@@ -570,7 +570,7 @@ static void writes_to_a_full_disk_fail_at_once(void **state)
     run(scarce_body);
 }
 
-/* H14 in held.c. A read has the page locked, and waits for the lease that is recalled. */
+/* H14 in held_pages.c. A read has the page locked, and waits for the lease that is recalled. */
 static void unleased_body(void)
 {
     struct client *client = fake_client(&options);
@@ -594,7 +594,7 @@ static void recall_does_not_wait_for_a_write_without_the_lease(void **state)
     run(unleased_body);
 }
 
-/* H18 in held.c. The drop of an earlier read waits for such a page, too. */
+/* H18 in held_recall.c. The drop of an earlier read waits for such a page, too. */
 static void dropping_body(void)
 {
     struct client *client = fake_client(&options);
@@ -656,7 +656,8 @@ static may_yield void pages_recall_fiber(void *arg)
     drop->answered++;
 }
 
-/* H17 in held.c. Who has sent the first recall would write while a read gets the old bytes. */
+/* H17 in held_recall.c. Who has sent the first recall would write while a read gets the old
+ * bytes. */
 static void two_recalls_body(void)
 {
     struct client *client = fake_client(&options);
@@ -703,7 +704,7 @@ static struct client_file *open_for(struct client *client, uint64_t ino, uint32_
     return file;
 }
 
-/* H19 in held.c */
+/* H19 in held_open.c */
 static void reopened_body(void)
 {
     struct client *client = fake_client(&options);

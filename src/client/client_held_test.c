@@ -67,7 +67,8 @@ static may_yield void drop(void *context, uint64_t ino, struct slice name, bool 
         fiber_sleep(NS_PER_MS);
 }
 
-/* H25 and H16. The drop of a reader's pages may wait for a read, which needs the lease now. */
+/* H25 in held_open.c, and H16 in held_recall.c. The drop of a reader's pages may wait for a read,
+ * which needs the lease now. */
 static void shed_body(void)
 {
     struct client *client = fake_client(&options);

@@ -261,7 +261,7 @@ struct client_file {
     uint32_t group;    /* where the open is registered, */
     uint32_t epoch;    /* when, */
     uint32_t primary;  /* and with whom */
-    uint32_t waiters;  /* for pages (H13 in held.c), or for its registration */
+    uint32_t waiters;  /* for pages (H13 in held_pages.c), or for its registration */
     bool unregistered; /* the image has opened it (delegated.c), */
     bool inherited;    /* that of an earlier process, which may have registered it later */
     bool reasserting;

@@ -235,7 +235,8 @@ static void ignore_latch(void *context, uint64_t ino)
 {
 }
 
-/* H20 in held.c: the lease may be a shared one. Then the adapter's requests wait for its recall. */
+/* H20 in held_recall.c: the lease may be a shared one. Then the adapter's requests wait for its
+ * recall. */
 static void latch_body(void)
 {
     struct client_opened opened;

@@ -625,7 +625,7 @@ void known_forget_pages(struct client *client, uint64_t ino)
 }
 
 /* Pages are read only while the file is open. So they are as new as the last open, if nothing has
- * changed since. Where programs may store into them, that is not enough (held.c). */
+ * changed since. Where programs may store into them, that is not enough (held_open.c). */
 bool client_pages_same(struct client_file *file)
 {
     const struct client_inode *inode = file->inode;

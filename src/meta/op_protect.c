@@ -19,7 +19,7 @@
  * A file becomes immutable only while nobody has its write lease, not even the client that asks. So
  * all bytes that a program was told are written have come before, also those that it has stored
  * into a mapping. Later, clients may get the lease again, because programs that have the file open
- * for reading and writing need it to read (H7 in client/held.c). Those clients do not write.
+ * for reading and writing need it to read (H7 in client/held_open.c). Those clients do not write.
  * Nobody gets a new capability to write to it, whatever he says (op_sign).
  *
  * In a volume with a date (map/retain.c) all inodes are as if they were immutable, and no flag can

@@ -1,4 +1,4 @@
-/* A mount's side of a write lease that it has alone (src/client/held.c), and the waits around its
+/* A mount's side of a write lease that it has alone (src/client/held*.c), and the waits around its
  * recall (L3, L4 and L8 of src/meta/writer.c). writer.pml has the sizes that are kept back.
  *
  * Modelled. Mount A has a process for each of its fibers. A fiber runs until it waits. A's kernel

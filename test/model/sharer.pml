@@ -165,7 +165,7 @@ end:
         fi;
         answer[_pid] = NONE; answer_grant[_pid] = 0 }
     :: atomic { lease[_pid] != NONE -> write() }
-    :: atomic { owed & BIT(_pid) -> /* H2 */
+    :: atomic { owed & BIT(_pid) -> /* H2 in client/held_recall.c */
         lapse(_pid); strays = OTHERS(strays, _pid); owed = OTHERS(owed, _pid) }
     :: atomic { lease[_pid] == SHARED && asked[_pid] == NONE && answer[_pid] == NONE -> /* the last close */
         lease[_pid] = NONE; strays = OTHERS(strays, _pid); named = OTHERS(named, _pid) }

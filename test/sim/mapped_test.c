@@ -1,11 +1,11 @@
 /* SPDX-License-Identifier: MIT */
 /* Goal: what programs store into a mapped page is not lost, though others store into the same page
- * on another mount (H7 of client/held.c). Method: the test is the kernel of two mounts, and keeps
- * one page of a file for each. Two programs of either mount count, each in a byte of its own, and
- * must find what they stored. As Linux does, a page is locked while it is read, written or dropped;
- * all of it is written, also the others' bytes; and a program goes on with a page as soon as it is
- * there, which may be before the daemon looks whether the page may stay. Virtual time; arguments:
- * seeds. */
+ * on another mount (H7 of client/held_open.c). Method: the test is the kernel of two mounts, and
+ * keeps one page of a file for each. Two programs of either mount count, each in a byte of its own,
+ * and must find what they stored. As Linux does, a page is locked while it is read, written or
+ * dropped; all of it is written, also the others' bytes; and a program goes on with a page as soon
+ * as it is there, which may be before the daemon looks whether the page may stay. Virtual time;
+ * arguments: seeds. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -359,8 +359,8 @@ static void late_writer_fiber(void *arg)
     program->done = true;
 }
 
-/* H26 in client/held.c. A program has stored into a mapping, and another mount reads. The drop that
- * writes the page back takes longer than servers wait for a silent mount. */
+/* H26 in client/held_recall.c. A program has stored into a mapping, and another mount reads. The
+ * drop that writes the page back takes longer than servers wait for a silent mount. */
 static void late_drop_fiber(void *arg)
 {
     struct program *program = arg;

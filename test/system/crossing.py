@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 # SPDX-License-Identifier: MIT
 """Threads on two mounts read one file through pages, and write it through other descriptors. No call fails, no call
-waits for a recall that waits for it (H13 in client/held.c), and each read finds what the other mount has written.
+waits for a recall that waits for it (H13 in client/held_pages.c), and each read finds what the other mount has written.
 Both mounts also make one file longer. The kernel's zeroes never replace the other mount's bytes (front/fuse/tail.c).
 
 usage: crossing.py [FILES]

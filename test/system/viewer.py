@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: MIT
 """Mappings beside another mount. One that only reads shows what that mount writes, also after a writer on its own mount has gone
-(H24 in client/held.c). One that stores destroys nothing that the other mount has appended (T8 and T9 in front/fuse/tail.c).
+(H24 in client/held_open.c). One that stores destroys nothing that the other mount has appended (T8 and T9 in front/fuse/tail.c).
 
 A reader that comes after the writer is opened for direct I/O. Since Linux 6.6 it can map the file all the same, which the
 simulator's kernel cannot.

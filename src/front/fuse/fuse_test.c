@@ -289,7 +289,7 @@ static void file_body(void)
     CHECK(serve(&(struct call){FUSE_OPEN, file.entry.nodeid, {OF(open)}}) == 0);
     reply_copy(&fourth.open, sizeof fourth.open);
     CHECK(device.notes == notes + 1);
-    /* it is open for writing, too, and we do not have the write lease (H7 in client/held.c) */
+    /* it is open for writing, too, and we do not have the write lease (H7 in client/held_open.c) */
     CHECK(!(fourth.open.open_flags & FOPEN_KEEP_CACHE));
     CHECK(release(&third) == 0 && release(&fourth) == 0);
     CHECK(release(&file) == 0);

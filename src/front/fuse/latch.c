@@ -10,14 +10,14 @@
  * Most latches go that way, and cost nothing. If somebody has to wait, a visit takes the lock.
  *
  * Invariants.
- * Z1. The write lease stays here while there is a latch (H20 in client/held.c). So the last close
- *     waits, too. Else the zeroes would cover what another mount has written meanwhile.
+ * Z1. The write lease stays here while there is a latch (H20 in client/held_recall.c). So the last
+ *     close waits, too. Else the zeroes would cover what another mount has written meanwhile.
  * Z2. An open for reading and writing waits for the latch. Else the kernel might throw away what is
  *     stored through a new mapping.
  * Z3. A close waits for the visit. That would keep the mount busy.
  *
  * Crash. The next daemon latches all files that are open for writing. A recall waits only a
- * moment for such a latch (H20 in client/held.c).
+ * moment for such a latch (H20 in client/held_recall.c).
  *
  * Limits. A latch goes after ENDED_NS in any case: who has the lock may wait for the recall. It
  * goes after LOOK_NS if no visit is possible. A fence takes the lease in spite of it. */

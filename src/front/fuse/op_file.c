@@ -342,7 +342,7 @@ static may_yield int serve_write(struct fuse_request *request, struct client_fil
     if (written)
         result = follow_write(request, file, &in);
     bool kept = client_file_used(file) != CLIENT_USE_DIRECT; /* by the kernel */
-    /* Before any drop: it may wait for a read that needs our lease (H5 of client/held.c). */
+    /* Before any drop: it may wait for a read that needs our lease (H5 of client/held_pages.c). */
     struct client_inode *pages = client_pages_use(file);
     fuse_tail_mend(request, &in, zeroed);
     if (misplaced)

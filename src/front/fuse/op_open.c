@@ -34,8 +34,8 @@ static bool reads_again(const struct fuse_request *request, const struct client_
 
 /* Direct I/O goes around the kernel's pages. Appends need it: their place is known only after
  * the write. So do files that are only written to: their pages would be locked while a write
- * waits for a lease (H5 of client/held.c). And where one program reads a file that another one
- * writes, the kernel may drop a page whose new bytes are on their way here, read it again too
+ * waits for a lease (H5 of client/held_pages.c). And where one program reads a file that another
+ * one writes, the kernel may drop a page whose new bytes are on their way here, read it again too
  * early, and go on with zeroes. What is open for both stays with pages; and so does what is
  * written to beside that, because programs may store into the same pages.
  * Before Linux 6.6, mmap with MAP_SHARED fails on a descriptor for direct I/O. So there all

@@ -34,7 +34,7 @@
  * page is taken for the writer's (O4), and has old bytes for a moment after the write. A store of a
  * program into the very bytes of an overtaken write may reach the page, but not the servers.
  *
- * Not here. READs that come while the client has the write (H10 in client/held.c). */
+ * Not here. READs that come while the client has the write (H10 in client/held_pages.c). */
 #include "front/fuse/through.h"
 #include "front/fuse/fuse_internal.h"
 

@@ -1,0 +1,25 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef CFS_CLIENT_HELD_INTERNAL_H
+#define CFS_CLIENT_HELD_INTERNAL_H
+
+/* What held.c, held_pages.c, held_open.c and held_recall.c share. */
+
+#include "client/client_internal.h"
+
+/* Can a program store into pages without telling us? */
+static inline bool held_stores_unseen(const struct client_inode *inode)
+{
+    return inode->mixed_files > 0;
+}
+
+/* Is the write lease ours, and still good? alone: a shared one does not count. */
+bool held_has_writer(const struct client_inode *inode, bool alone);
+/* When a call that begins now stops asking for a lease. UINT64_MAX: never. */
+uint64_t held_patience_end_ns(const struct client *client);
+/* Does an adapter have pages that go with the write lease, or else with the right to pages? No
+ * page-locked request may wait for a lease if so (H5 in held_pages.c). */
+bool held_has_pages(const struct client_inode *inode, bool writer);
+/* A use by the adapter, which writes nothing to servers. client_pages_give takes the result. */
+struct client_inode *held_lend(struct client_inode *inode);
+
+#endif
