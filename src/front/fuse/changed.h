@@ -34,7 +34,9 @@ struct fuse_losing {
     uint32_t thread;
 };
 
-/* A request that changes the bytes of a file (C5). It lies in its handler's memory. */
+/* A request that changes the bytes of a file (C5). It lies in its handler's memory.
+ * It is no passage of through.c. Copies, direct appends and new room have no passage. A write under
+ * our own lease has one, and needs no edit. */
 struct fuse_edit {
     struct list link; /* in front->edits */
     uint64_t ino;
