@@ -495,6 +495,7 @@ void fuse_front_init(struct fuse_front *front, struct client *client,
     waitq_init(&front->idle);
     list_init(&front->waiting);
     list_init(&front->holds);
+    list_init(&front->page_drops);
     list_init(&front->drops);
     list_init(&front->edits);
     list_init(&front->stores);

@@ -17,6 +17,8 @@
  * A READ may be *parked*: it has its pages locked, and waits for a lease. That lease may wait for a
  * recall, and the recall for a drop. But such pages have no bytes yet, and will get new ones. So a
  * drop counts as done when the pages around them are gone. It goes on by itself later.
+ * A READ that parks wakes the drops of its file. Its lease may come soon, so a drop waits for
+ * PARKED_NS before it goes around it.
  *
  * No notification is meant for a size. So the kernel is told to store the file's last byte into a
  * page (FUSE_NOTIFY_STORE). It notes that the file is so long, and then finds that there is no byte
@@ -46,7 +48,7 @@
 
 #define STORE_NS     NS_PER_S /* a store has set its size by then, if nobody can tell */
 #define EPOCH_NS     (20 * NS_PER_MS)
-#define PARKED_NS    (2 * NS_PER_MS) /* so often a drop looks whether it waits for a parked READ */
+#define PARKED_NS    (2 * NS_PER_MS) /* so long a drop waits for a parked READ */
 #define AGAIN_MIN_NS (50 * NS_PER_US)
 
 static void note_failure(uint64_t ino, int64_t sent)
@@ -227,6 +229,7 @@ static may_yield int64_t invalidate(struct fuse_front *front, struct fuse_device
 
 /* Who waits for it frees it. If he has left, its fiber does. */
 struct page_drop {
+    struct list link; /* in front->page_drops, while somebody waits for it */
     struct fuse_front *front;
     struct fuse_device *device;
     struct fuse_span span;
@@ -248,6 +251,33 @@ static may_yield void page_drop_fiber(void *arg)
         mem_free(drop);
 }
 
+void fuse_read_parks(struct fuse_front *front, struct fuse_passage *read)
+{
+    struct page_drop *drop;
+    read->parked = true;
+    list_for_each (drop, &front->page_drops, link) {
+        if (drop->span.ino == read->span.ino)
+            waitq_wake_all(&drop->wait);
+    }
+}
+
+/* Wait until it is done, or has met parked READs for PARKED_NS. */
+static may_yield void await_page_drop(struct page_drop *drop)
+{
+    uint64_t end_ns = 0;
+    list_push_back(&drop->front->page_drops, &drop->link);
+    while (!drop->done) {
+        if (!fuse_through_parked(drop->front, &drop->span) || PLANT(FUSE_PARKED_AWAITED))
+            end_ns = 0;
+        else if (end_ns == 0)
+            end_ns = env_now_ns() + PARKED_NS;
+        else if (env_now_ns() >= end_ns)
+            break;
+        (void)waitq_wait(&drop->wait, end_ns);
+    }
+    list_remove(&drop->link);
+}
+
 /* As invalidate. -ERR_BUSY: it may wait for a parked READ. */
 static may_yield int64_t try_drop(struct fuse_front *front, struct fuse_device *device,
                                   struct fuse_span span)
@@ -257,9 +287,7 @@ static may_yield int64_t try_drop(struct fuse_front *front, struct fuse_device *
     waitq_init(&drop->wait);
     (void)forgetting_begins(front, span.ino); /* other fibers run first */
     fiber_spawn("fuse-drop", page_drop_fiber, drop);
-    do
-        (void)waitq_wait(&drop->wait, env_now_ns() + PARKED_NS);
-    while (!drop->done && (!fuse_through_parked(front, &span) || PLANT(FUSE_PARKED_AWAITED)));
+    await_page_drop(drop);
     drop->left = !drop->done;
     if (drop->left)
         return -ERR_BUSY;

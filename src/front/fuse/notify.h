@@ -7,6 +7,7 @@
 #include "client/client.h"
 
 struct fuse_front;
+struct fuse_passage;
 struct fuse_request;
 
 /* Have the kernel ask for the attributes of an inode when it needs them next. */
@@ -24,6 +25,8 @@ may_yield void fuse_drop_attr(struct fuse_front *front, uint64_t ino);
 may_yield must_check int fuse_drop_pages(struct fuse_front *front, uint64_t ino);
 /* The same for the pages that have bytes of from..to; from < to. */
 may_yield void fuse_drop_range(struct fuse_front *front, uint64_t ino, uint64_t from, uint64_t to);
+/* A READ of pages may wait for a lease now. Drops go around it until its caller clears parked. */
+void fuse_read_parks(struct fuse_front *front, struct fuse_passage *read);
 /* Drop all pages, without fuse_push_size. Answers about the inode wait meanwhile. */
 may_yield void fuse_clear_pages(struct fuse_request *request, uint64_t ino);
 /* Is that under way? */

@@ -45,6 +45,7 @@ static struct {
     uint64_t store_ns;     /* a store is so long on its way */
     uint32_t pages;        /* a bit for each of the first PAGES that the kernel has */
     uint32_t locked_pages;
+    uint64_t read_ns; /* a READ is so long on its way, for each page before its own */
 } test;
 
 static void kernel_send_as(uint32_t opcode, uint64_t node, uint64_t unique, struct slice in);
@@ -708,12 +709,13 @@ static void read_page(void *arg)
     const uint32_t page = *(const uint32_t *)arg;
     const struct fuse_read_in read = {.fh = test.fh, .offset = page * PAGE, .size = PAGE};
     test.locked_pages |= 1u << page;
+    fiber_sleep(page * test.read_ns);
     kernel_send_as(FUSE_READ, test.ino, OTHERS, slice_of(&read, sizeof read));
     test.locked_pages &= ~(1u << page);
 }
 
 /* Two READs wait for the write lease, which may wait for this recall. */
-static void parked_body(void)
+static void park_reads(uint64_t read_ns)
 {
     static uint32_t pages[] = {5, 2};
     begin();
@@ -721,6 +723,7 @@ static void parked_body(void)
     other_mount_resizes(PAGES * PAGE);
     fake.faults[RPC_GROW] = (struct fake_fault){.count = UINT32_MAX, .error = -ERR_BUSY};
     test.pages = (1u << PAGES) - 1;
+    test.read_ns = read_ns;
     for (uint32_t i = 0; i < ARRAY_COUNT(pages); i++)
         fiber_spawn("read", read_page, &pages[i]);
     recall();
@@ -730,9 +733,20 @@ static void parked_body(void)
     CHECK(test.locked_pages == 0 && test.others_error == 0);
 }
 
+static void parked_body(void)
+{
+    park_reads(0);
+}
+
+static void parks_late_body(void)
+{
+    park_reads(10 * NS_PER_MS);
+}
+
 static void drops_go_around_parked_reads(void **state)
 {
     fake_play(23, parked_body);
+    fake_play(23, parks_late_body);
 }
 
 static void reopens(void **state)

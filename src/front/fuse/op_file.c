@@ -139,7 +139,8 @@ int fuse_op_read(struct fuse_request *request)
         client_pages_read(file);
     fuse_passage_begin(request, &passage, FUSE_PASS_READ, in.offset,
                        (struct slice){.bytes = in.size});
-    passage.parked = !(in.read_flags & FUSE_READ_LOCKOWNER);
+    if (!(in.read_flags & FUSE_READ_LOCKOWNER))
+        fuse_read_parks(request->front, &passage);
     result = client_pages_take(file, in.offset, in.size, &pages);
     passage.parked = false;
     if (result < 0) {
