@@ -684,6 +684,21 @@ static void late_writeback_body(void)
     CHECK(client_getattr(test.front.client, &fake_cred, test.ino, &attr) == 0 && attr.size == 8000);
 }
 
+static void open_to_write(void *arg)
+{
+    const struct fuse_open_in open = {.flags = O_RDWR};
+    kernel_send_as(FUSE_OPEN, test.ino, OTHERS, slice_of(&open, sizeof open));
+}
+
+/* T6 in tail.c. The asker may run on when the open has ended, and would zero a writer's bytes. */
+static void opening_body(void)
+{
+    seeks_begin(O_RDONLY);
+    fake.faults[RPC_OPEN] = (struct fake_fault){.count = UINT32_MAX, .error = -ERR_BUSY};
+    fiber_spawn("open", open_to_write, NULL);
+    CHECK(kernel_ask_in_vain(0) == 8000 && !client_is_mixed(test.front.client, test.ino));
+}
+
 /* reopen.c, and the size of an answer that the kernel has dropped before the first open. */
 static void reopen_body(void)
 {
@@ -757,7 +772,8 @@ static void reopens(void **state)
 static void seeks(void **state)
 {
     void (*const bodies[])(void) = {no_row_body,     old_answer_body,     growth_body,
-                                    late_store_body, late_writeback_body, rights_body};
+                                    late_store_body, late_writeback_body, rights_body,
+                                    opening_body};
     for (uint32_t i = 0; i < ARRAY_COUNT(bodies); i++)
         fake_play(23, bodies[i]);
 }
