@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 /* Runs that test/model/held.pml has found, over servers that are played: a write lease at its end,
- * and the first open for reading and writing. */
+ * and the first open for reading and writing. And one of two sharers whose writes recall each
+ * other's pages. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -11,6 +12,7 @@
 #include "client/client_test_util.h"
 
 static const struct wire_recall_req of_lease = {.flags = RECALL_WRITER};
+static const struct wire_recall_req of_pages = {.flags = RECALL_PAGES};
 
 static may_yield void ask_still_fiber(void *arg)
 {
@@ -95,12 +97,57 @@ static void lease_stays_until_old_pages_are_gone(void **state)
     fake_play(12, shed_body);
 }
 
+/* Our write waits for the other sharer's pages. He answers only when his own write has ended, and
+ * that waits for this recall. */
+static void writing_body(void)
+{
+    struct client_file *file = create(fake_client(&options), "f");
+    struct client_inode *inode = file->inode;
+    CHECK(held_take_writer(inode, false) == 0);
+    inode->held.writer = CLIENT_SHARES_WRITES; /* these servers share nothing */
+    const uint64_t began_ns = env_now_ns();
+    CHECK(held_recall(inode, &of_pages) == 0 && env_now_ns() == began_ns && held_writes(inode));
+    held_give(inode);
+    CHECK(client_release(file) == 0);
+}
+
+static void recall_of_pages_waits_for_no_write(void **state)
+{
+    fake_play(12, writing_body);
+}
+
+/* The drop waits for a page whose write needs the lease. */
+static may_yield void drop_behind_write(void *context, uint64_t ino, struct slice name, bool pages)
+{
+    CHECK(client_inode_ask_writer(context, false, 0) == 0);
+}
+
+/* That request must not wait for its turn behind the other sharer's, which waits for the drop. */
+static void dropping_body(void)
+{
+    struct client *client = fake_client(&options);
+    struct client_file *file = create(client, "f");
+    CHECK(client_inode_ask_writer(file->inode, false, 0) == 0);
+    CHECK(!(fake.writer_flags & META_YIELDS) && held_recall(file->inode, &of_lease) == 0);
+    client_on_forget(client, drop_behind_write, file->inode);
+    held_get_pages(file->inode);
+    CHECK(held_recall(file->inode, &of_pages) == 0 && (fake.writer_flags & META_YIELDS));
+    CHECK(client_release(file) == 0);
+}
+
+static void request_beside_a_recall_of_pages_waits_for_no_turn(void **state)
+{
+    fake_play(12, dropping_body);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(late_answer_grants_no_lease),
         cmocka_unit_test(new_process_does_not_ask_for_what_it_has_given_up),
         cmocka_unit_test(lease_stays_until_old_pages_are_gone),
+        cmocka_unit_test(recall_of_pages_waits_for_no_write),
+        cmocka_unit_test(request_beside_a_recall_of_pages_waits_for_no_turn),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
