@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 /* Goal: a descriptor that can be mapped goes around the kernel's pages only if the kernel can map
  * it then (Linux 6.6). An append through pages leaves none at a wrong place. The parts of an
- * asynchronous append stay in order.
+ * asynchronous append stay in order. A direct open beside a reader's pages gets the write lease.
  * Method: requests as bytes, with a client on fake servers behind them. */
 #include <fcntl.h>
 #include <setjmp.h>
@@ -63,17 +63,18 @@ static void serve(uint32_t opcode, struct slice fixed, struct slice rest)
     CHECK(test.replied);
 }
 
-/* With a file that is open for reading and writing. */
-static void start(void)
+/* With a file that is open in this mode. */
+static void start(uint32_t mode)
 {
     const struct fuse_keep_fds fds = {.memory = -1, .keeper = -1};
-    const struct fuse_create_in in = {.flags = O_CREAT | O_RDWR, .mode = S_IFREG | 0644};
+    const struct fuse_create_in in = {.flags = O_CREAT | mode, .mode = S_IFREG | 0644};
     struct fuse_options mount = {.mountpoint = "/mnt"};
     struct fuse_entry_out entry;
     memset(&test, 0, sizeof test);
     test.device = (struct fuse_device){.writev = test_writev, .notify = test_writev};
     CHECK(fuse_keep_open(&fds, &mount.keep) == 0);
     fuse_front_init(&test.front, fake_client(&(struct client_options){0}), &mount);
+    test.front.devices[0] = &test.device;
     test.ino = CFS_ROOT_INO;
     serve(FUSE_CREATE, slice_of(&in, sizeof in), slice_of("f", 2));
     memcpy(&entry, test.reply, sizeof entry);
@@ -93,13 +94,25 @@ static void maps_body(void)
 {
     static const uint32_t readable[] = {O_RDONLY, O_RDONLY | O_APPEND, O_RDWR | O_APPEND,
                                         O_RDWR | O_DIRECT};
-    start();
+    start(O_RDWR);
     for (uint32_t is_new = 0; is_new < 2; is_new++) {
         test.front.direct_maps = is_new;
         CHECK(open_as(O_WRONLY | O_APPEND).open_flags & FOPEN_DIRECT_IO);
         for (uint32_t i = 0; i < ARRAY_COUNT(readable); i++)
             CHECK(((open_as(readable[i]).open_flags & FOPEN_DIRECT_IO) != 0) == is_new);
     }
+}
+
+/* H25 in client/held_open.c. Such a descriptor can be mapped, too. */
+static void direct_body(void)
+{
+    start(O_RDONLY);
+    test.front.direct_maps = true;
+    client_on_forget(test.front.client, fuse_serve_forget, &test.front);
+    CHECK(!(open_as(O_RDONLY).open_flags & FOPEN_DIRECT_IO));
+    CHECK(!client_writes_alone(test.front.client, test.ino));
+    CHECK(open_as(O_RDWR | O_APPEND).open_flags & FOPEN_DIRECT_IO);
+    CHECK(client_stores_alone(test.front.client, test.ino));
 }
 
 static void append(uint64_t fh, uint64_t kernel_end, uint32_t bytes)
@@ -113,7 +126,7 @@ static void append(uint64_t fh, uint64_t kernel_end, uint32_t bytes)
 static void append_body(void)
 {
     struct wire_attr attr;
-    start();
+    start(O_RDWR);
     const uint64_t fh = open_as(O_RDWR | O_APPEND).fh;
     append(fh, 0, PAGE);
     append(fh, PAGE, 100);
@@ -143,7 +156,7 @@ static void parts_body(void)
 {
     struct client_data data;
     char bytes[PAGE];
-    start();
+    start(O_RDWR);
     uint64_t fh = open_as(O_RDWR | O_APPEND).fh;
     append(fh, 0, 1);
     const time_t end = time(NULL) + 60;
@@ -167,6 +180,11 @@ static void test_maps(void **state)
     fake_play(20, maps_body);
 }
 
+static void test_direct(void **state)
+{
+    fake_play(20, direct_body);
+}
+
 static void test_append(void **state)
 {
     fake_play(20, append_body);
@@ -180,6 +198,6 @@ static void test_parts(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(test_maps), cmocka_unit_test(test_append),
-                                       cmocka_unit_test(test_parts)};
+                                       cmocka_unit_test(test_parts), cmocka_unit_test(test_direct)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
