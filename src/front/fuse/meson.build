@@ -6,7 +6,7 @@ front_fuse_lib = static_library('front_fuse', files(
 
 foreach name, file : {'front-fuse': 'fuse_test.c', 'front-fuse-caller': 'caller_test.c', 'front-fuse-lock': 'lock_test.c',
     'front-keep': 'keep_test.c', 'front-fuse-label': 'label_test.c', 'front-fuse-names': 'names_test.c',
-    'front-keep-moment': 'keep_moment_test.c',
+    'front-keep-moment': 'keep_moment_test.c', 'front-fuse-changed': 'changed_test.c',
     'front-fuse-feature': 'feature_test.c', 'front-fuse-metrics': 'metrics_test.c',
     'front-fuse-open': 'open_test.c', 'front-fuse-notify': 'notify_test.c', 'front-fuse-share': 'share_test.c'}
   test(name, executable(name.underscorify() + '_test', files(file), include_directories: inc,
