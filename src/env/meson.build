@@ -11,8 +11,9 @@ env_fabric_sources = files('fabric/fabric.c', 'fabric/fabric_link.c', 'fabric/fa
 env_lib = static_library('env', env_core_sources + env_sim_sources + env_linux_sources + env_fabric_sources,
   include_directories: inc, link_with: [base_lib, format_lib], dependencies: [uring, openssl, curl, fabric])
 
-foreach name : ['reactor', 'cipher', 'crowd', 'engine', 'fabric', 'fabric_link', 'fast', 'follow', 'gather', 'key', 'record', 'seal', 'sim', 'zone', 'linux']
+foreach name : ['reactor', 'cipher', 'crowd', 'engine', 'fabric', 'fabric_link', 'fast', 'follow', 'follow_guard', 'gather', 'key', 'record', 'seal', 'sim', 'zone', 'linux']
   program = executable('env_@0@_test'.format(name), files(name + '_test.c'),
+    link_args: name == 'follow_guard' ? ['-Wl,--wrap=small_file_read', '-Wl,--wrap=sem_clockwait'] : [],
     include_directories: inc, link_with: [env_lib, format_lib, base_lib], dependencies: [scenes, cmocka, uring, openssl, fabric])
   test('env-' + name, program, suite: 'unit', timeout: 120)
   if name in ['cipher', 'crowd', 'engine', 'key', 'record', 'linux'] # these use env/linux
