@@ -366,6 +366,7 @@ X(FUSE_HOLE_UNMENDED, "sizes", 4, "a store beside a new hole brings its old byte
 X(FUSE_CALL_UNAWAITED, "sizes", 4, "the write lease goes before the kernel has zeroed")
 X(FUSE_CHANGE_UNTOLD, "lease", 1, "a late answer hides what another program has changed")
 X(FUSE_REMOVED_STALE, "front-fuse-names", 1, "programs get ESTALE in a removed directory")
+X(CLIENT_DROP_ASSUMED, "front-fuse-notify", 1, "an open keeps pages that another one is to drop")
 X(FUSE_REMOVED_FILE_STALE, "front-fuse-names", 1, "fstat of a removed file says ESTALE")
 X(FUSE_MOVE_UNDOUBTED, "front-fuse-names", 1, "the kernel renames another directory than we think")
 X(FUSE_FORGET_MISTAKEN, "front-fuse-names", 1, "one thread's FORGET ends the try of another")

@@ -2,7 +2,6 @@
 #ifndef CFS_CLIENT_CLIENT_INTERNAL_H
 #define CFS_CLIENT_CLIENT_INTERNAL_H
 
-#include "base/list.h"
 #include "client/accessed.h"
 #include "client/ahead.h"
 #include "client/behind.h"
@@ -271,6 +270,7 @@ struct client_file {
     bool quiet;       /* O_NOATIME */
     bool no_times;
     uint64_t stale_ns;
+    uint64_t drops_ns; /* when its open was to drop old pages (K10 in known.c); 0: it was not */
     enum client_use use;
     bool lost;             /* the connection broke: register again */
     uint32_t errors_heard; /* of client_behind.errors, */

@@ -43,6 +43,8 @@
  *     be older than K3 allows, so its flags say its age. Adapters keep it that much shorter.
  * K9. An inode is unwatched for half a lease, so that the time of a read arrives in the other half
  *     (accessed.c). Any recall ends that, and so does a new map: it may name another primary.
+ * K10. A kernel drops old pages in the thread that opens, at any time after the answer. So further
+ *     opens drop them, too, until one of these opens has returned.
  *
  * With believe_ns (relaxed mounts) there are no leases: answers are used for that long. Commands
  * take none, either (client_options.brief): servers name those who have leases in their tables,
@@ -529,13 +531,9 @@ void client_on_forget(struct client *client, client_forget_fn fn, void *context)
     client->forget_context = context;
 }
 
-/* Note the state in the table. True if it stood there already. */
-static bool note_state(struct client_state *table, const struct wire_attr *attr, uint64_t asked_ns)
+static bool is_state(const struct client_state *row, const struct wire_attr *attr)
 {
-    struct client_state *row = &table[hash_u64(attr->ino) % CLIENT_STATES];
-    bool same = row->ino == attr->ino && row->change == attr->change;
-    *row = (struct client_state){attr->ino, attr->change, attr->mtime, asked_ns, attr->flags};
-    return same;
+    return row->ino == attr->ino && row->change == attr->change;
 }
 
 void client_hide_own_writes(const struct client *client, struct wire_attr *attr)
@@ -550,7 +548,11 @@ void client_hide_own_writes(const struct client *client, struct wire_attr *attr)
 
 bool client_told(struct client *client, const struct wire_attr *attr, uint64_t asked_ns)
 {
-    return note_state(client->told, attr, first_asked_ns(attr, asked_ns));
+    struct client_state *row = &client->told[hash_u64(attr->ino) % CLIENT_STATES];
+    const bool same = is_state(row, attr);
+    *row = (struct client_state){attr->ino, attr->change, attr->mtime,
+                                 first_asked_ns(attr, asked_ns), attr->flags};
+    return same;
 }
 
 uint64_t client_told_change(const struct client *client, uint64_t ino)
@@ -629,6 +631,16 @@ void known_forget_pages(struct client *client, uint64_t ino)
 bool client_pages_same(struct client_file *file)
 {
     const struct client_inode *inode = file->inode;
-    bool same = note_state(file->client->held, &inode->attr, 0);
-    return same && (inode->mixed_files == 0 || held_pages_last(inode));
+    struct client_state *row = &file->client->held[hash_u64(inode->ino) % CLIENT_STATES];
+    if (!is_state(row, &inode->attr) || (inode->mixed_files > 0 && !held_pages_last(inode)))
+        *row = (struct client_state){inode->ino, inode->attr.change, .asked_ns = env_now_ns()};
+    file->drops_ns = row->asked_ns ? env_now_ns() : 0; /* K10 */
+    return file->drops_ns == 0 || (row->asked_ns < file->drops_ns && PLANT(CLIENT_DROP_ASSUMED));
+}
+
+void client_pages_renewed(const struct client_file *file)
+{
+    struct client_state *row = &file->client->held[hash_u64(file->inode->ino) % CLIENT_STATES];
+    if (row->ino == file->inode->ino && row->asked_ns <= file->drops_ns)
+        row->asked_ns = 0;
 }

@@ -25,8 +25,8 @@ struct client_state {
     uint64_t ino;
     uint64_t change;
     struct file_time mtime;
-    uint64_t asked_ns;
-    uint32_t flags; /* enum wire_attr_flags */
+    uint64_t asked_ns; /* of pages: since when older ones are being dropped; 0: they are gone */
+    uint32_t flags;    /* enum wire_attr_flags */
 };
 
 /* May GETATTR of the inode be answered from memory? If so, *ret_attr is the answer. */

@@ -78,12 +78,6 @@ struct fuse_waits {
     struct fuse_waited silence;    /* of all servers; who is 0 */
 };
 
-/* The kernel may still have old pages of the inode (reopen.c). */
-struct fuse_reopened {
-    uint64_t ino;
-    uint64_t until_ns;
-};
-
 /* A file in which a writer may still zero by an old size (T5 in tail.c). */
 struct fuse_late {
     uint64_t ino;
@@ -113,8 +107,7 @@ struct fuse_front {
     struct fuse_changed changed[FUSE_NAMED]; /* by inode */
     struct fuse_given given[FUSE_NAMED];
     struct fuse_losing losing[FUSE_WAITED];
-    struct fuse_latch latches[FUSE_WAITED];     /* by inode */
-    struct fuse_reopened reopened[FUSE_WAITED]; /* by inode */
+    struct fuse_latch latches[FUSE_WAITED]; /* by inode */
     struct list latch_waiters;
     struct fiber_mutex append_turns[FUSE_WAITED]; /* by inode */
     struct fuse_waits *waits;                     /* in the kept memory */

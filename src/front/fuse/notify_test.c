@@ -699,7 +699,7 @@ static void opening_body(void)
     CHECK(kernel_ask_in_vain(0) == 8000 && !client_is_mixed(test.front.client, test.ino));
 }
 
-/* reopen.c, and the size of an answer that the kernel has dropped before the first open. */
+/* K10 in client/known.c, and the size of an answer that the kernel has dropped before the first open. */
 static void reopen_body(void)
 {
     const struct fuse_open_in open = {.flags = O_RDONLY | O_NOATIME};
@@ -712,6 +712,7 @@ static void reopen_body(void)
     for (uint32_t opens = 0; opens < 2; opens++) {
         kernel_send(FUSE_OPEN, test.ino, &open, sizeof open);
         CHECK(!test.keeps && test.size == 9000);
+        fiber_sleep(2 * NS_PER_S); /* the thread stands still */
     }
     const struct fuse_read_in read = {.fh = test.fh, .size = 4096};
     kernel_send(FUSE_READ, test.ino, &read, sizeof read);

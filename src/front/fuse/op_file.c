@@ -9,7 +9,6 @@
 
 #include "base/plant.h"
 #include "front/fuse/owner.h"
-#include "front/fuse/reopen.h"
 #include "front/fuse/share.h"
 #include "front/fuse/short_read.h"
 #include "front/fuse/tail.h"
@@ -85,6 +84,7 @@ int fuse_op_release(struct fuse_request *request)
     fuse_await_outrun(request, in.fh);
     if (client_file_access(file) & META_WRITES)
         fuse_latch_await(request); /* Z1 in latch.c */
+    client_pages_renewed(file);
     fuse_inode_closed(request, file);
     return reply_empty(request, client_release(file));
 }
@@ -133,7 +133,7 @@ int fuse_op_read(struct fuse_request *request)
         return result;
     if (in.size > FUSE_IO_MAX)
         return -EINVAL;
-    fuse_reopen_read(request->front, request->head.nodeid);
+    client_pages_renewed(file);
     client_file_quiet(file, in.flags & O_NOATIME); /* F_SETFL may have changed it */
     if (!(in.read_flags & FUSE_READ_LOCKOWNER))    /* only a direct read names one */
         client_pages_read(file);

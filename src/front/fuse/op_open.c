@@ -10,7 +10,6 @@
 #include "base/assert.h"
 #include "front/fuse/idmap.h"
 #include "front/fuse/owner.h"
-#include "front/fuse/reopen.h"
 #include "front/fuse/share.h"
 #include "front/fuse/tail.h"
 
@@ -74,7 +73,7 @@ static void open_encode(const struct fuse_request *request, struct client_file *
     share_opened(front->share, file);
     fuse_acl_watch(front, client_file_ino(file));
     client_file_quiet(file, flags & O_NOATIME);
-    if (fuse_reopen_keeps(front, file) && (mode != O_RDONLY || !reads_again(request, file)))
+    if (client_pages_same(file) && (mode != O_RDONLY || !reads_again(request, file)))
         ret_open->open_flags |= FOPEN_KEEP_CACHE;
     struct fuse_handle *row = fuse_handle_row(&front->handles, ret_open->fh);
     row->direct = ret_open->open_flags & FOPEN_DIRECT_IO;
