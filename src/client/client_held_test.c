@@ -97,6 +97,28 @@ static void lease_stays_until_old_pages_are_gone(void **state)
     fake_play(12, shed_body);
 }
 
+static may_yield void note_forgotten(void *context, uint64_t ino, struct slice name, bool pages)
+{
+    *(uint64_t *)context = pages ? 0 : ino;
+}
+
+/* H28 in held_recall.c. The file is only written to, so there are no pages to drop. */
+static void attributes_body(void)
+{
+    struct client *client = fake_client(&options);
+    struct client_file *file = create(client, "f");
+    uint64_t forgotten = 0;
+    client_on_forget(client, note_forgotten, &forgotten);
+    CHECK(client_inode_ask_writer(file->inode, true, 0) == 0 && held_alone(file->inode));
+    CHECK(held_recall(file->inode, &of_lease) == 0 && forgotten == client_file_ino(file));
+    CHECK(client_release(file) == 0);
+}
+
+static void attributes_go_with_the_lease(void **state)
+{
+    fake_play(12, attributes_body);
+}
+
 /* Our write waits for the other sharer's pages. He answers only when his own write has ended, and
  * that waits for this recall. */
 static void writing_body(void)
@@ -146,6 +168,7 @@ int main(void)
         cmocka_unit_test(late_answer_grants_no_lease),
         cmocka_unit_test(new_process_does_not_ask_for_what_it_has_given_up),
         cmocka_unit_test(lease_stays_until_old_pages_are_gone),
+        cmocka_unit_test(attributes_go_with_the_lease),
         cmocka_unit_test(recall_of_pages_waits_for_no_write),
         cmocka_unit_test(request_beside_a_recall_of_pages_waits_for_no_turn),
     };

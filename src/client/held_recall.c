@@ -20,6 +20,8 @@
  *     are dropped again.
  * H9. A recall of pages may overtake a grant of the write lease: another mount was to have it, and
  *     we were faster. It says nothing of that lease, nor of pages into which programs may store.
+ * H28. The adapter has no attributes from the time when the write lease was ours alone. A kernel
+ *     takes them for old only when the writer runs on, and others are about to see his write.
  * H17. Reads are served until the last recall of pages has ended. So none is answered before.
  *
  * What a recall waits for, and for how long.
@@ -183,8 +185,8 @@ int held_recall(struct client_inode *inode, const struct wire_recall_req *req)
             held->recalls--;
             return -ERR_BUSY;
         }
-    } else if (drops) {
-        client->forget(client->forget_context, inode->ino, (struct slice){0}, true);
+    } else if (drops || (client->forget && writer && held->writer == CLIENT_WRITES_ALONE)) {
+        client->forget(client->forget_context, inode->ino, (struct slice){0}, drops); /* H28 */
     }
     bool drained = drain(inode, writer, deadline_ns);
     int result = -ERR_BUSY;

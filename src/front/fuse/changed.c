@@ -26,12 +26,11 @@
  * C4. No answer shows the time of a write while the kernel may take one from before. It would drop
  *     ours, and show the older time again until the write has ended.
  * C5. Other mounts may show a write, a hole or a copy before our answer. So the kernel has no valid
- *     attributes of the file meanwhile, unless the write lease is ours alone.
+ *     attributes of the file meanwhile, unless the write lease is ours alone. Then its recall takes
+ *     them (H28 in client/held_recall.c). That also covers writebacks.
  *
- * Limits. C5 does not cover writebacks. Under that lease, the kernel keeps old attributes for as
- * long as the writer stands still after our answer.
- * A visit still brings the count of links (sizes.c). And the kernel misses a name that another
- * mount adds during C3. If that is removed here at once, its count is too low. */
+ * Limits. A visit still brings the count of links (sizes.c). And the kernel misses a name that
+ * another mount adds during C3. If that is removed here at once, its count is too low. */
 #include "front/fuse/changed.h"
 
 #include <sys/stat.h>
