@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 /* Goal: verbs find the bytes of a small file if a cold start undoes their move to objects.
  * Method: fake servers put off one request of the verb, and lose the move meanwhile. They refuse
- * requests for objects of an inline file. */
+ * requests for objects of an inline file. One scene is about the time of such a file. */
 #include <fcntl.h>
 #include <setjmp.h>
 #include <stdarg.h>
@@ -9,6 +9,7 @@
 
 #include <cmocka.h>
 
+#include "client/client_internal.h"
 #include "client/client_test_util.h"
 
 enum { REFUSALS = 4 };
@@ -108,13 +109,40 @@ static void copy_asks_size(void)
     expect("abcd");
 }
 
+/* The server refuses a late time because of a write of ours. When the client hears of that, the
+ * next write is on its way. */
+static void late_time_between_writes(void)
+{
+    struct wire_attr shown, later;
+    fake.free_bytes = 1ull << 40;
+    file = create(fake_client(&options), "small");
+    for (uint32_t i = 0; i < 3; i++) /* then it has the lease, and knows that there is room */
+        CHECK(write_at(file, 0, "abcd", 4) == 0 && client_fsync(file) == 0);
+    CHECK(write_at(file, 0, "A", 1) == 0 && write_at(file, 3, "D", 1) == 0);
+    fake.faults[RPC_INLINE_WRITE] =
+        (struct fake_fault){.skip = 1, .count = REFUSALS, .error = -ERR_BUSY};
+    fake.faults[RPC_GROW] = (struct fake_fault){.count = 1, .error = -ERR_BUSY};
+    behind_hurry(file->inode);
+    fiber_sleep(NS_PER_US);
+    CHECK(write_at(file, 1, "B", 1) == 0);
+    client_file_attr(file, &shown);
+    CHECK(client_inode_send_late(file->inode) == 0);
+    client_file_attr(file, &later);
+    CHECK(later.mtime.ns == shown.mtime.ns);
+    CHECK(read_is(file, 0, 4, "ABcD", 4) && client_release(file) == 0);
+}
+
 static struct scene {
     const char *name;
     void (*body)(void);
 } scenes[] = {
-    {"read_was_refused", read_was_refused},   {"read_asks_size", read_asks_size},
-    {"write_was_refused", write_was_refused}, {"write_asks_lease", write_asks_lease},
-    {"punch_asks_size", punch_asks_size},     {"copy_asks_size", copy_asks_size},
+    {"read_was_refused", read_was_refused},
+    {"read_asks_size", read_asks_size},
+    {"write_was_refused", write_was_refused},
+    {"write_asks_lease", write_asks_lease},
+    {"punch_asks_size", punch_asks_size},
+    {"copy_asks_size", copy_asks_size},
+    {"late_time_between_writes", late_time_between_writes},
 };
 
 static void play(void **state)

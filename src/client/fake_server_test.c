@@ -313,7 +313,8 @@ static int set_size(const struct question *q, struct wire_attr *attr)
     }
     attr->size = q->type == RPC_GROW ? MAX(attr->size, q->req->size) : q->req->size;
     assert(attr->size <= FAKE_DATA_BYTES);
-    if (q->type == RPC_GROW && q->req->mtime.ns)
+    const bool too_late = q->req->age_ns && q->req->offset < fake.modified[attr->ino];
+    if (q->type == RPC_GROW && q->req->mtime.ns && !too_late) /* op_set_mtime_late */
         attr->mtime = q->req->mtime;
     if (attr->size > META_INLINE_MAX || (flags & META_MOVE_OUT))
         attr->flags &= ~(uint32_t)ATTR_INLINE;
@@ -334,6 +335,7 @@ static int inline_io(const struct question *q, struct answer *a, struct wire_att
     memcpy(fake.data[attr->ino] + offset, q->value.data, q->value.bytes);
     attr->size = MAX(attr->size, offset + q->value.bytes);
     attr->mtime = (struct file_time){q->req->mtime.ns ? q->req->mtime.ns : attr->mtime.ns + 1};
+    fake.modified[attr->ino] = attr->change + 1;
     return 0;
 }
 

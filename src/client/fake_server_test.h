@@ -42,7 +42,8 @@ struct fake {
     struct wire_attr inodes[FAKE_INODES + 1];
     struct fake_name names[FAKE_NAMES];
     char targets[FAKE_INODES + 1][256];
-    uint8_t *data[FAKE_INODES + 1]; /* FAKE_DATA_BYTES each, or NULL */
+    uint8_t *data[FAKE_INODES + 1];     /* FAKE_DATA_BYTES each, or NULL */
+    uint64_t modified[FAKE_INODES + 1]; /* the change of the last inline write */
     uint32_t files;
     uint32_t project;    /* of all inodes */
     uint64_t free_bytes; /* 0: writes wait for their answers (client/behind.c) */

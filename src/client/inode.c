@@ -131,12 +131,14 @@ void client_inode_lazy_mtime(struct client_inode *inode, struct file_time mtime)
     send_later(inode);
 }
 
-/* Has the server refused the late time, because an earlier write of ours came just before it? */
+/* Has the server refused the late time, because an earlier write of ours came just before it?
+ * That write may have its answer already, and the next one may be on its way. */
 static bool is_crossed(const struct client_inode *inode, const struct meta_call *meta)
 {
     const struct file_time set = meta->rep.attr.mtime;
-    return set.ns == inode->behind.told_mtime.ns && set.ns < meta->req.mtime.ns &&
-           inode->mtime_lazy.ns != 0;
+    const bool is_ours =
+        set.ns == inode->behind.told_mtime.ns || set.ns == inode->behind.own_mtime.ns;
+    return is_ours && set.ns < meta->req.mtime.ns && inode->mtime_lazy.ns != 0;
 }
 
 /* 1: it was crossed, and is to be sent again. */
