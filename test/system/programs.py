@@ -483,6 +483,7 @@ def carry(top, seconds):
             with watch, contextlib.suppress(FileNotFoundError):
                 os.rename(f"{top}/{source}/load", f"{top}/{target}/load")
                 moved += 1
+                time.sleep(0.01 * (moved % 32 == 0))  # else the other mount may be a step behind for ever
     return moved, watch.worst
 
 
