@@ -12,6 +12,7 @@
  *     data_io.c     pieces of objects in parallel, CRC per block
  *       call.c        map/ask.c until io_timeout: route by map, send, judge, wait, repeat
  *   release.c     reports closed files to the servers, many at once
+ *   pins.c        hears of removed inodes before servers delete them
  *   accessed.c    times of access
  *   known.c       what may be used without asking: attributes, sizes, bytes of small files
  *   delegated.c   directories in which the client answers by itself
@@ -99,6 +100,7 @@ static may_yield void map_fiber(void *arg)
         client_passes_void(client, 0);
         delegated_map_changed(client);
         held_map_changed(client);
+        pins_tell_again(client, NULL);
         waitq_wake_all(&client->lost_wait);
     }
 }
@@ -123,6 +125,7 @@ static void peer_lost(void *context, const struct net_addr *addr, uint32_t node,
 {
     struct client *client = context;
     files_lost(client, addr);
+    pins_tell_again(client, addr);
     waitq_wake_all(&client->lost_wait);
 }
 
@@ -176,6 +179,7 @@ struct client *client_new(struct rpc *rpc, struct map_client *map,
     behind_begin(client);
     rpc_on_peer_lost(rpc, peer_lost, client);
     rpc_register(rpc, RPC_RECALL, client_serve_recall, client);
+    rpc_register(rpc, RPC_REMOVED, pins_serve_removed, client);
     rpc_register(rpc, RPC_LOCK_CALL, client_serve_lock_call, client);
     fiber_spawn("client-map", map_fiber, client);
     fiber_spawn("client-lazy", client_lazy_fiber, client);
@@ -309,6 +313,7 @@ void client_leave(struct client *client)
     struct leaving leaving = {client, env_now_ns() + CLIENT_LEAVE_NS};
     (void)gather_each(MAP_GROUPS_MAX + 1, (struct gather_width){"client-leave", GIVERS},
                       leave_group, &leaving); /* it has no errors */
+    pins_leave(client, leaving.deadline_ns);
 }
 
 void client_stats(const struct client *client, struct client_stats *ret_stats)

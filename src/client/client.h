@@ -247,9 +247,6 @@ void client_file_attr(const struct client_file *file, struct wire_attr *ret_attr
 int client_file_error(struct client_file *file);
 /* The same for a caller who acts on it, as on that of an fsync. So no later fsync repeats it. */
 int client_file_hear(struct client_file *file);
-/* Have a directory stay usable until client_release, even if it is removed. Its server hears of
- * that at once, and nobody waits for the answer: a request that is sent later comes later. */
-struct client_file *client_open_dir(struct client *client, uint64_t ino);
 bool client_file_only(const struct client_file *file); /* the only open one of its inode here? */
 /* Consumes file, whatever the result. */
 may_yield int client_release(struct client_file *file);

@@ -18,6 +18,7 @@
 #include "client/known.h"
 #include "client/meta_call.h"
 #include "client/past.h"
+#include "client/pins.h"
 #include "client/relaxed.h"
 #include "client/shards.h"
 #include "client/slot.h"
@@ -70,6 +71,7 @@ struct client {
     struct client_pasts pasts;
     struct client_shards shards;
     struct client_recent *recent; /* relaxed.c; or NULL */
+    struct client_pins *pins;     /* pins.c; or NULL */
     struct cache_log *cache;      /* or NULL */
     struct client_ahead *ahead;   /* ahead.c; or NULL */
     uint64_t flushed_until_ns;    /* nothing is kept back before that: a snapshot is taken */
@@ -292,8 +294,6 @@ may_yield bool client_files_hand_over(struct client *client, uint32_t group, uin
                                       uint64_t deadline_ns);
 /* The image of an earlier process has opened the file. */
 void client_file_inherit(struct client_file *file);
-/* Register the file now. 0, -EIO: the caller's patience has ended. */
-may_yield must_check int client_file_register(struct client_file *file);
 /* Register open files again after a new epoch or a broken connection, as fibers are free. */
 void client_reassert(struct client *client);
 

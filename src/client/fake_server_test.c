@@ -682,11 +682,18 @@ static void serve_object(void *service, struct rpc_request *request)
     rpc_reply(request, status, &rep, (struct slice){0}, (struct buf_slice){0});
 }
 
+static void serve_pinner(void *service, struct rpc_request *request)
+{
+    fake.pinners[(uintptr_t)service - 1]++;
+    rpc_reply(request, 0, &(struct wire_pinner_rep){0}, (struct slice){0}, (struct buf_slice){0});
+}
+
 static void server_main(void *arg)
 {
     uint32_t node = (uint32_t)(uintptr_t)arg;
     struct rpc_identity identity = {.node = node, .incarnation = 1, .cluster = {{1}}};
-    struct rpc *rpc = rpc_new(&identity);
+    struct rpc *rpc = fake.rpcs[node - 1] = rpc_new(&identity);
+    rpc_register_inline(rpc, RPC_PINNER, serve_pinner, arg);
     for (uint32_t type = RPC_LOOKUP; type <= RPC_TRUNCATE; type++)
         rpc_register(rpc, (enum rpc_type)type, serve_meta, arg);
     for (uint32_t type = RPC_LOCK; type <= RPC_PROTECT; type++)

@@ -38,6 +38,7 @@ struct fake_fault {
 struct fake {
     struct sim *sim;
     struct sim_node *server[2];
+    struct rpc *rpcs[2]; /* theirs, for calls to the client */
     struct sim_node *client_node;
     struct wire_attr inodes[FAKE_INODES + 1];
     struct fake_name names[FAKE_NAMES];
@@ -58,6 +59,7 @@ struct fake {
     uint32_t applied[RPC_TYPE_MAX + 1]; /* mutations that happened */
     struct wire_obj_req changes[4];     /* the last that changed an object */
     uint32_t opens;                     /* registered now */
+    uint32_t pinners[2];                /* PINNER requests that each server has got */
     uint32_t writer_flags;              /* of the last request for a write lease */
     uint32_t wrong_crcs;                /* of OBJ_WRITE */
     uint32_t flip_reads;                /* so many OBJ_READ replies get a flipped bit */

@@ -220,7 +220,7 @@ int client_lookup(struct client *client, const struct client_cred *cred, uint64_
         if (result == 0 || known_lacks_time(client, attr.ino, asked_ns))
             result = client_getattr(client, cred, attr.ino, &attr);
         attr.flags |= name_leased;
-        if (result != -ESTALE)
+        if (result != -ESTALE && (result < 0 || attr.nlink > 0))
             break; /* else it was removed between the two: what does the name say now? */
     }
     if (result < 0)

@@ -463,7 +463,7 @@ static may_yield void register_again(struct client_file *file)
     file->unregistered = false;
     waitq_wake_all(&file->inode->held.wait);
     client_locks_check(file->client, file->inode->ino);
-    bool is_gone = result == -ESTALE && file->access == META_STAYS; /* a directory, perhaps */
+    bool is_gone = result == -ESTALE && file->access == META_STAYS; /* client_pin */
     if (result < 0 && !is_gone)
         log_warn("client-reopen", "ino=%llx error=%s effect=\"open file is not registered\"",
                  (unsigned long long)file->inode->ino, error_name(result));
@@ -528,7 +528,7 @@ bool client_files_hand_over(struct client *client, uint32_t group, uint64_t ino,
     return true;
 }
 
-struct client_file *client_open_dir(struct client *client, uint64_t ino)
+struct client_file *client_pin(struct client *client, uint64_t ino)
 {
     const struct meta_call answer = {
         .req.flags = META_STAYS,

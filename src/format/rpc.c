@@ -38,7 +38,7 @@
      (number) == RPC_WALK_STEP || (number) == RPC_CLONE || (number) == RPC_RECALL ||               \
      (number) == RPC_LOCK_CALL || (number) == RPC_FEED_CLAIM || (number) == RPC_FEED_STEP ||       \
      (number) == RPC_FEED_WAIT || (number) == RPC_SHARD_JOIN || (number) == RPC_ANCESTOR ||        \
-     ((number) >= RPC_TXN_LOCK && (number) <= RPC_BACKUP_PART))
+     (number) == RPC_REMOVED || ((number) >= RPC_TXN_LOCK && (number) <= RPC_BACKUP_PART))
 #define IS_OF_ADMINS(number)                                                                       \
     ((number) == RPC_NODE_CHANGE || (number) == RPC_NODE_INVITE || (number) == RPC_GROUP_SKIP ||   \
      (number) == RPC_KEY_ADD || (number) == RPC_KEY_REVOKE || (number) == RPC_VOLUME_ADD ||        \
@@ -55,14 +55,15 @@
      : IS_OF_ALL(number)    ? KEY_STRANGER                                                         \
                             : KEY_MOUNT)
 
-/* All that share struct wire_meta_req or struct wire_obj_req, but what nodes ask each other. */
+/* PINNER, and all with struct wire_meta_req or struct wire_obj_req but those of nodes alone. */
 #define IS_IN_SESSION(number)                                                                      \
     (((number) >= 40 && (number) <= 74) || ((number) >= RPC_TRASH && (number) <= RPC_CLONE) ||     \
      ((number) >= 100 && (number) <= RPC_FEED_SUM) ||                                              \
      ((number) >= RPC_DELEGATE && (number) != RPC_WALK_STEP && (number) != RPC_ANCESTOR &&         \
-      (number) != RPC_ANNOUNCE))
+      (number) != RPC_ANNOUNCE && (number) != RPC_REMOVED))
 FORMAT_OFFSET(struct wire_meta_req, session, RPC_SESSION_AT);
 FORMAT_OFFSET(struct wire_obj_req, session, RPC_SESSION_AT);
+FORMAT_OFFSET(struct wire_pinner_req, session, RPC_SESSION_AT);
 
 /* A cluster may be made to send this readable, so nothing else may be in it. */
 #define IS_FILE_DATA(number)                                                                       \

@@ -75,6 +75,9 @@ X(ANNOUNCE, announce, 131, INLINE)
 /* primary to client, over the client's connection */
 X(RECALL, recall, 75, FIBER)
 X(LOCK_CALL, lock_call, 76, FIBER)
+X(REMOVED, removed, 133, FIBER)
+/* client to each primary of metadata */
+X(PINNER, pinner, 132, INLINE)
 
 /* transactions across groups: coordinator primary to participant primary */
 X(TXN_LOCK, txn_lock, 80, FIBER)

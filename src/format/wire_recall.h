@@ -38,6 +38,31 @@ struct wire_recall_rep {
 };
 FORMAT_SIZE(struct wire_recall_rep, 8);
 
+/* PINNER: the session wants REMOVED from this server (meta/pins.c). */
+struct wire_pinner_req {
+    struct wire_body body;
+    uint64_t session;
+    uint32_t leaves; /* 1: no longer */
+    uint32_t zero;
+};
+FORMAT_SIZE(struct wire_pinner_req, 24);
+struct wire_pinner_rep {
+    struct wire_body body;
+};
+FORMAT_SIZE(struct wire_pinner_rep, 8);
+
+/* REMOVED: open those that are to stay, then answer. Tail: u64[] of inodes without a name.
+ * -ERR_BUSY: not yet, ask again. */
+enum { REMOVED_INOS_MAX = 8192 };
+struct wire_removed_req {
+    struct wire_body body;
+};
+FORMAT_SIZE(struct wire_removed_req, 8);
+struct wire_removed_rep {
+    struct wire_body body;
+};
+FORMAT_SIZE(struct wire_removed_rep, 8);
+
 /* GETLOCK: a lock of another owner. */
 struct wire_lock {
     uint64_t session;

@@ -137,6 +137,8 @@ bool map_client_leader(struct map_client *client, struct net_addr *ret_addr);
 
 /* ---- node side: heartbeat and lease -------------------------------------------------------- */
 
+#define MAP_LEASE_NS (1500 * NS_PER_MS) /* other time-outs are in map_internal.h */
+
 /* What a node knows of its replica of a group. It tells the leader now and then. */
 struct map_replica_report {
     uint32_t group;

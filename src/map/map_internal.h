@@ -10,10 +10,9 @@
 /* As map_lease_valid, asked from outside at a time of the node's clock (tests). */
 bool map_lease_valid_at(const struct map_lease *lease, uint64_t now_ns);
 
-/* The one table of time-outs of membership. */
+/* The one table of time-outs of membership, but for MAP_LEASE_NS in map.h. */
 #define MAP_BEAT_INTERVAL_NS   (300 * NS_PER_MS)
 #define MAP_BEAT_TIMEOUT_NS    (500 * NS_PER_MS) /* of one heartbeat RPC */
-#define MAP_LEASE_NS           (1500 * NS_PER_MS)
 #define MAP_LEASE_MARGIN_NS    (200 * NS_PER_MS)
 #define MAP_HEARD_NS           (900 * NS_PER_MS) /* three beats without one: not heard */
 #define MAP_DOUBT_PAUSE_NS     (10 * NS_PER_S)   /* between two doubts of a leader in itself */

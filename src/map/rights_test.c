@@ -91,7 +91,7 @@ static void test_changes(void **state)
         RPC_HOLDERS,     RPC_FEED_CLAIM, RPC_FEED_LIST,
         RPC_FEED_GET,    RPC_FEED_WAIT,  RPC_FEED_SUM,
         RPC_GETATTRS,    RPC_WALK,       RPC_DELEGATE /* which refuses such a key itself */,
-        RPC_DELEGATIONS};
+        RPC_DELEGATIONS, RPC_PINNER};
     for (uint32_t type = 0; type <= RPC_TYPE_MAX; type++) {
         bool is_read = !rpc_row(type)->in_session || memchr(reads, (int)type, sizeof reads);
         assert_int_equal(rpc_changes(type), !is_read);

@@ -58,6 +58,7 @@ struct meta_service *meta_service_new(void)
     struct meta_service *service = mem_zalloc(sizeof *service);
     htable_init(&service->sessions);
     leases_init(&service->leases);
+    htable_init(&service->pins.pinners);
     waitq_init(&service->feed_wait);
     fiber_mutex_init(&service->move_mutex);
     fiber_mutex_init(&service->snapshot_mutex);
@@ -81,6 +82,7 @@ void meta_service_start(struct meta_service *service, struct rpc *rpc, struct gr
     meta_register_verbs(service);
     meta_register_participant(service);
     rpc_register(rpc, RPC_SNAPSHOT_META, take_serve, service);
+    rpc_register_inline(rpc, RPC_PINNER, pins_serve, service);
     rpc_register(rpc, RPC_FILES, lost_serve, service);
     rpc_register(rpc, RPC_QUOTA_ASK, quota_serve_ask, service);
     rpc_register(rpc, RPC_QUOTA_TELL, quota_serve_tell, service);

@@ -13,6 +13,7 @@
 #include "meta/key.h"
 #include "meta/lease.h"
 #include "meta/meta.h"
+#include "meta/pins.h"
 #include "meta/splitter.h"
 #include "meta/usage.h"
 
@@ -54,9 +55,10 @@ struct meta_service {
     struct group_host *host;
     struct map_client *map;
     struct map_asker asker;
-    struct siphash_key secret;  /* signs capabilities */
-    struct htable sessions;     /* struct meta_session */
-    struct leases leases;       /* of all groups */
+    struct siphash_key secret; /* signs capabilities */
+    struct htable sessions;    /* struct meta_session */
+    struct leases leases;      /* of all groups */
+    struct meta_pins pins;
     struct walk_guess *guesses; /* op_walk.c; or NULL */
     struct open_dir *open_dirs; /* ancestor.c; or NULL */
     struct meta_leaver leavers[META_LEAVERS];
@@ -174,7 +176,8 @@ struct meta_group {
     bool sweep_wanted;
     struct list orphans;         /* struct meta_orphan */
     struct list open_orphans;    /* those that the reaper has found open */
-    struct htable orphan_inodes; /* both by inode number */
+    struct list untold_orphans;  /* those of which mounts are about to hear (pins.c) */
+    struct htable orphan_inodes; /* all by inode number */
     uint64_t orphan_rounds;      /* in which deletions were marked durably (orphan.c) */
     struct fiber_mutex orphan_mutex;
     uint32_t reapers;        /* fibers at work */

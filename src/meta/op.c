@@ -264,7 +264,8 @@ int op_peek_inode(struct meta_op *op, uint64_t ino, struct disk_inode *ret_row)
         return ino == op->req->ino && op->req->shard > 0 ? -ERR_ELSEWHERE : -ESTALE;
     if (result == -ERANGE || (result >= 0 && (result != sizeof *ret_row || ret_row->mode == 0)))
         return -ERR_CORRUPT_DISK;
-    if (result >= 0 && ret_row->nlink == 0 && orphan_is_deleting(op->mg, ino))
+    if (result >= 0 && ret_row->nlink == 0 &&
+        orphan_is_gone(op->mg, ino, op->applies ? 0 : op->req->session))
         return -ESTALE;
     if (result >= 0)
         meta_note_fixed(op->service, op->applies, ret_row);

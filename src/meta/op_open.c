@@ -109,7 +109,8 @@ static may_yield int open_read(struct meta_op *op, struct disk_inode *row)
         result = op_check_open(op, ino, row, op->req->flags & META_WANT_DATA ? CRED_READ : 0);
     if (result < 0)
         return result;
-    if (S_ISREG(row->mode) && (row->flags & DISK_INODE_SHALLOW)) {
+    const bool only_stays = rights_of(op->req->flags) == 0 && row->nlink == 0; /* a pin */
+    if (S_ISREG(row->mode) && (row->flags & DISK_INODE_SHALLOW) && !only_stays) {
         result = clone_fill(op->mg, ino, op->deadline_ns);
         if (result == 0)
             result = op_inode(op, ino, row);

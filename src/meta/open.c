@@ -138,6 +138,7 @@ void meta_session_closed(struct meta_service *service, uint64_t id)
 {
     service->leavers[hash_u64(id) % META_LEAVERS] = (struct meta_leaver){id, env_now_ns()};
     lease_away(&service->leases, id, env_now_ns());
+    pins_session_closed(service, id);
     struct meta_session *session = session_find(service, id);
     if (session)
         timer_arm(&session->timer, env_now_ns() + META_SESSION_GRACE_NS);

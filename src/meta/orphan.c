@@ -2,12 +2,13 @@
 /* What an orphan is, and when it is gone.
  *
  * An inode whose last name is taken is deleted by the same record if that record can do it all: it
- * is in the coordinator's group, no client has it open, and it has neither objects nor extended
- * attributes. Otherwise the record makes it an orphan: nlink 0 and an ORPHAN row. The row names the
- * work that is left, and goes with the inode. The reaper does the work (reaper.c).
+ * is in the coordinator's group, no client has it open, no mount wants to hear of it first
+ * (pins.c), and it has neither objects nor extended attributes. Otherwise the record makes it an
+ * orphan: nlink 0 and an ORPHAN row. The row names the work that is left, and goes with the inode.
+ * The reaper does the work (reaper.c).
  *
- *     named --last name--> orphan --not open, grace over--> deleting --> (none)
- *      ^                   | open: as any file              | ESTALE
+ *     named --last name--> orphan --grace over, told, not open--> deleting --> (none)
+ *      ^                   | open: as any file                    | ESTALE
  *      `----first name---- made without a name (O_TMPFILE)
  *
  * Invariants.
@@ -43,6 +44,7 @@ void orphan_init(struct meta_group *mg)
 {
     list_init(&mg->orphans);
     list_init(&mg->open_orphans);
+    list_init(&mg->untold_orphans);
     htable_init(&mg->orphan_inodes);
     fiber_mutex_init(&mg->orphan_mutex);
 }
@@ -59,35 +61,43 @@ bool orphan_has_objects(const struct disk_inode *row)
     return S_ISREG(row->mode) && (!(row->flags & ATTR_INLINE) || orphan_has_strays(row));
 }
 
-/* No client has it open, and one record can delete all that belongs to it. */
-static bool is_simple(const struct meta_txn *txn, const struct txn_inode *inode)
+bool orphan_is_small(const struct meta_group *mg, const struct txn_inode *inode)
 {
-    const struct meta_group *mg = txn->mg;
-    if (inode->group != mg->id || env_now_ns() < meta_grace_end_ns(mg) ||
-        inode->row.xattr_rows > 0 || (meta_open_any(mg, inode->ino) && !PLANT(META_OPEN_DELETED)))
-        return false;
-    return !orphan_has_objects(&inode->row) && !below_awaits_news(mg, &inode->row);
+    return inode->group == mg->id && inode->row.xattr_rows == 0 &&
+           !orphan_has_objects(&inode->row) && !below_awaits_news(mg, &inode->row);
+}
+
+void orphan_delete_small(struct meta_txn *txn, struct txn_inode *inode)
+{
+    struct meta_key key;
+    key_of_ino(&key, inode->group, META_TABLE_INODE, inode->ino);
+    txn_del(txn, key_slice(&key));
+    if (inode->row.size > 0 && !S_ISDIR(inode->row.mode)) {
+        key_of_ino(&key, inode->group, META_TABLE_INLINE, inode->ino);
+        txn_del(txn, key_slice(&key));
+    }
+    if (inode->shallow) {
+        key_of_ino(&key, inode->group, META_TABLE_SHALLOW, inode->ino);
+        txn_del(txn, key_slice(&key));
+    }
+    inode->dirty = false;
+}
+
+/* May a client have the inode in use? */
+static bool may_be_used(const struct meta_group *mg, uint64_t ino)
+{
+    return env_now_ns() < meta_grace_end_ns(mg) ||
+           (pins_wanted(mg->service) && !PLANT(META_SMALL_UNTOLD)) || /* N1 of pins.c */
+           (meta_open_any(mg, ino) && !PLANT(META_OPEN_DELETED));
 }
 
 void orphan_add(struct meta_txn *txn, struct txn_inode *inode)
 {
-    struct meta_key key;
     inode->row.nlink = 0;
-    if (is_simple(txn, inode)) {
-        key_of_ino(&key, inode->group, META_TABLE_INODE, inode->ino);
-        txn_del(txn, key_slice(&key));
-        if (inode->row.size > 0 && !S_ISDIR(inode->row.mode)) {
-            key_of_ino(&key, inode->group, META_TABLE_INLINE, inode->ino);
-            txn_del(txn, key_slice(&key));
-        }
-        if (inode->shallow) {
-            key_of_ino(&key, inode->group, META_TABLE_SHALLOW, inode->ino);
-            txn_del(txn, key_slice(&key));
-        }
-        inode->dirty = false;
-        return;
-    }
-    orphan_make(txn, inode);
+    if (orphan_is_small(txn->mg, inode) && !may_be_used(txn->mg, inode->ino))
+        orphan_delete_small(txn, inode);
+    else
+        orphan_make(txn, inode);
 }
 
 void orphan_make(struct meta_txn *txn, struct txn_inode *inode)
@@ -115,7 +125,7 @@ void orphan_name(struct meta_txn *txn, struct txn_inode *inode)
     txn->named_ino = inode->ino;
 }
 
-static void adopt(struct meta_group *mg, uint64_t ino, const struct disk_orphan *row)
+static void adopt(struct meta_group *mg, uint64_t ino, const struct disk_orphan *row, bool small)
 {
     if (mg->dead)
         return;
@@ -123,6 +133,7 @@ static void adopt(struct meta_group *mg, uint64_t ino, const struct disk_orphan 
     orphan->ino = ino;
     orphan->since = row->since;
     orphan->deleting = row->deleting != 0;
+    orphan->small = small;
     list_push_back(&mg->orphans, &orphan->link);
     htable_insert(&mg->orphan_inodes, &orphan->node, hash_u64(ino));
     meta_reaper_kick(mg);
@@ -151,7 +162,7 @@ void orphan_adopt_made(const struct meta_txn *txn)
     for (uint32_t i = 0; i < txn->orphan_count; i++) {
         const struct txn_inode *inode = txn->orphans[i];
         const struct disk_orphan row = {.since = inode->row.ctime};
-        adopt(txn->mg, inode->ino, &row);
+        adopt(txn->mg, inode->ino, &row, orphan_is_small(txn->mg, inode));
     }
 }
 
@@ -161,7 +172,7 @@ static int adopt_row(struct meta_group *mg, struct slice key, struct slice value
     if (key.bytes != META_KEY_PREFIX + 8 || value.bytes != sizeof row)
         return -ERR_CORRUPT_DISK;
     memcpy(&row, value.data, sizeof row);
-    adopt(mg, key_ino(key), &row);
+    adopt(mg, key_ino(key), &row, false);
     return 0;
 }
 
@@ -209,23 +220,52 @@ void orphan_set_aside(struct meta_group *mg, struct meta_orphan *orphan)
         orphan->owner = (struct usage_owner){row.volume, row.uid, row.gid, row.project};
 }
 
+static void hand_back(struct meta_group *mg, struct meta_orphan *orphan)
+{
+    orphan->aside = false;
+    list_remove(&orphan->link);
+    list_push_back(&mg->orphans, &orphan->link);
+}
+
 void orphan_closed(struct meta_group *mg, uint64_t ino)
 {
     struct meta_orphan *orphan = mg->dead ? NULL : find(mg, ino);
     if (!orphan || meta_open_any(mg, ino))
         return;
-    if (orphan->aside) {
-        orphan->aside = false;
-        list_remove(&orphan->link);
-        list_push_back(&mg->orphans, &orphan->link);
-    }
+    if (orphan->aside)
+        hand_back(mg, orphan);
+    meta_reaper_kick(mg);
+}
+
+bool orphan_is_unused(const struct meta_group *mg, const struct meta_orphan *orphan)
+{
+    return (orphan->told || orphan->deleting || !pins_wanted(mg->service)) &&
+           (!meta_open_any(mg, orphan->ino) || PLANT(META_OPEN_DELETED));
+}
+
+void orphan_tell(struct meta_group *mg, struct meta_orphan *orphan)
+{
+    assert(!orphan->taken && !orphan_in_round(mg, orphan));
+    list_remove(&orphan->link);
+    list_push_back(&mg->untold_orphans, &orphan->link);
+    orphan->ticket = pins_tell(mg, orphan->ino);
+}
+
+/* If we were cut off meanwhile, the mounts may not have heard us. */
+void orphan_told(struct meta_group *mg, uint64_t ino, uint64_t ticket)
+{
+    struct meta_orphan *orphan = mg->dead ? NULL : find(mg, ino);
+    if (!orphan || orphan->ticket != ticket) /* it has had a name meanwhile */
+        return;
+    orphan->told = env_now_ns() >= meta_grace_end_ns(mg);
+    hand_back(mg, orphan);
     meta_reaper_kick(mg);
 }
 
 bool orphan_may_leave(const struct meta_group *mg, const struct quota_id *whose)
 {
     const struct meta_orphan *orphan;
-    if (!list_empty(&mg->orphans))
+    if (!list_empty(&mg->orphans) || !list_empty(&mg->untold_orphans))
         return true;
     list_for_each (orphan, &mg->open_orphans, link) {
         if (quota_counts_for(&orphan->owner, whose))
@@ -240,6 +280,14 @@ bool orphan_is_deleting(const struct meta_group *mg, uint64_t ino)
 {
     const struct meta_orphan *orphan = find(mg, ino);
     return orphan && orphan->deleting && !PLANT(META_HALF_DELETED);
+}
+
+bool orphan_is_gone(const struct meta_group *mg, uint64_t ino, uint64_t session)
+{
+    const struct meta_orphan *orphan = find(mg, ino);
+    const bool is_hidden = orphan && orphan->ticket != 0 && session != 0 &&
+                           !pins_has(mg->service, session) && !PLANT(META_PINNED_SHOWN);
+    return is_hidden || orphan_is_deleting(mg, ino);
 }
 
 bool orphan_is_leaving(const struct meta_group *mg, uint64_t ino)
@@ -277,7 +325,7 @@ static may_yield int run_round(struct meta_group *mg, struct meta_orphan *first)
     list_for_each (orphan, &mg->orphans, link) {
         if (++looked_at == ROUND_MAX)
             break;
-        if (!orphan->taken && !orphan->round && !meta_open_any(mg, orphan->ino))
+        if (!orphan->taken && !orphan->round && orphan_is_unused(mg, orphan))
             add_mark(mg, orphan, &batch);
     }
     uint32_t count = batch.count;
@@ -324,7 +372,8 @@ void orphan_forget_all(struct meta_group *mg)
 {
     struct list *link;
     assert(mg->dead);
-    while ((link = list_pop_front(&mg->open_orphans)))
+    while ((link = list_pop_front(&mg->open_orphans)) ||
+           (link = list_pop_front(&mg->untold_orphans)))
         list_push_back(&mg->orphans, link);
     while (!list_empty(&mg->orphans)) {
         struct meta_orphan *orphan = list_first(&mg->orphans, struct meta_orphan, link);

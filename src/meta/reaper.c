@@ -7,7 +7,8 @@
  * does the work again. After a change of primary, or if this one was cut off, nothing is deleted
  * until clients have had time to register their open files.
  *
- * Before the first data are deleted, a durable mark says that the deletion has begun (orphan.c). */
+ * Before the first data are deleted, a durable mark says that the deletion has begun (orphan.c).
+ * Small orphans have no data elsewhere. One record deletes many of them. */
 #include "meta/reaper.h"
 
 #include <sys/stat.h>
@@ -19,9 +20,10 @@
 #include "meta/open.h"
 #include "meta/orphan.h"
 #include "meta/relocate.h"
+#include "meta/shard.h"
 #include "meta/sharer.h"
 
-enum { REAPERS_MAX = 4 };
+enum { REAPERS_MAX = 4, SMALL_MAX = 128 };
 #define REAP_RETRY_NS (2 * NS_PER_S)
 #define REAP_PAUSE_NS NS_PER_MS /* after a failure: very many orphans may fail at once */
 #define LINGER_NS     (120 * NS_PER_S)
@@ -163,6 +165,72 @@ static may_yield void reap_one(struct meta_group *mg, struct meta_orphan *orphan
     fiber_sleep(REAP_PAUSE_NS);
 }
 
+/* Delete those that are still small, and say so by leaving their flag. */
+static may_yield int delete_small(struct meta_group *mg, struct meta_orphan **some, uint32_t count)
+{
+    struct meta_txn txn;
+    int result = 0;
+    txn_begin(&txn, mg, 0, env_now_ns() + META_OP_PATIENCE_NS);
+    txn_take_inodes(&txn, count);
+    txn.reaping = true;
+    for (uint32_t i = 0; i < count && result == 0; i++) {
+        struct txn_inode *inode;
+        struct meta_key key;
+        result = txn_shard(&txn, some[i]->ino, 0, &inode);
+        some[i]->small = result == 0 && inode->row.nlink == 0 && !inode_is_split(&inode->row) &&
+                         orphan_is_small(mg, inode);
+        if (!some[i]->small)
+            continue;
+        orphan_delete_small(&txn, inode);
+        key_of_ino(&key, mg->id, META_TABLE_ORPHAN, inode->ino);
+        txn_del(&txn, key_slice(&key));
+    }
+    if (result == 0 && !txn_empty(&txn))
+        result = txn_commit(&txn);
+    txn_end(&txn);
+    return result;
+}
+
+/* The first one and the small ones behind it. After a failure, reap_one gets them. */
+static may_yield void reap_small(struct meta_group *mg, struct meta_orphan *first)
+{
+    struct meta_orphan *some[SMALL_MAX];
+    uint32_t count = 0, looked_at = 0;
+    for (struct list *link = &first->link; link != &mg->orphans && looked_at++ < SMALL_MAX;
+         link = link->next) {
+        struct meta_orphan *orphan = list_entry(link, struct meta_orphan, link);
+        if (orphan->small && !orphan->taken && !orphan_in_round(mg, orphan) &&
+            orphan_is_unused(mg, orphan)) {
+            orphan->taken = orphan->deleting = true; /* O1 */
+            some[count++] = orphan;
+        }
+    }
+    int result = store_reserve(group_store(mg->group), 0, STORE_FREES);
+    if (result == 0)
+        result = delete_small(mg, some, count);
+    for (uint32_t i = 0; i < count; i++) {
+        if (mg->dead)
+            mem_free(some[i]); /* the list is gone */
+        else if (result == 0 && some[i]->small)
+            orphan_free(mg, some[i]);
+        else
+            some[i]->taken = some[i]->small = false;
+    }
+}
+
+static may_yield void take_on(struct meta_group *mg, struct meta_orphan *orphan)
+{
+    const bool is_unused = orphan_is_unused(mg, orphan);
+    if (is_unused && orphan->small)
+        reap_small(mg, orphan);
+    else if (is_unused)
+        reap_one(mg, orphan);
+    else if (meta_open_any(mg, orphan->ino))
+        orphan_set_aside(mg, orphan);
+    else
+        orphan_tell(mg, orphan);
+}
+
 static may_yield void reaper_fiber(void *arg)
 {
     struct meta_group *mg = arg;
@@ -174,10 +242,8 @@ static may_yield void reaper_fiber(void *arg)
             wait_ns = grace_end_ns - now_ns;
         else
             orphan = next_due(mg, now_ns, &wait_ns);
-        if (orphan && meta_open_any(mg, orphan->ino) && !PLANT(META_OPEN_DELETED))
-            orphan_set_aside(mg, orphan);
-        else if (orphan)
-            reap_one(mg, orphan);
+        if (orphan)
+            take_on(mg, orphan);
         else if (wait_ns > 0 && mg->reapers == 1)
             fiber_sleep(wait_ns);
         else

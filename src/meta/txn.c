@@ -114,13 +114,20 @@ void txn_begin(struct meta_txn *txn, struct meta_group *mg, uint64_t session, ui
     txn->inodes_max = TXN_INODES_MAX;
 }
 
+void txn_take_inodes(struct meta_txn *txn, uint32_t inodes)
+{
+    assert(inodes > 0 && txn->inode_count == 0);
+    txn->change.is_alone = true;
+    txn->inodes_max = inodes;
+    txn->inodes = mem_alloc(inodes * sizeof *txn->inodes);
+}
+
 void txn_take_steps(struct meta_txn *txn, uint32_t steps, uint32_t inodes)
 {
-    assert(steps > 0 && txn->inode_count == 0 && txn->dentry_count == 0);
+    assert(steps > 0 && txn->dentry_count == 0);
+    txn_take_inodes(txn, steps * inodes);
     txn->steps = steps;
-    txn->delegated = txn->change.is_alone = true; /* G2 of delegation.c */
-    txn->inodes_max = steps * inodes;
-    txn->inodes = mem_alloc(txn->inodes_max * sizeof *txn->inodes);
+    txn->delegated = true; /* G2 of delegation.c */
     txn->dentries = mem_alloc(steps * sizeof txn->room.dentries);
     txn->orphans = mem_alloc(steps * sizeof txn->room.orphans);
 }

@@ -119,6 +119,8 @@ struct meta_txn {
 
 /* session: whose request it is, or 0. */
 void txn_begin(struct meta_txn *txn, struct meta_group *mg, uint64_t session, uint64_t deadline_ns);
+/* It will lock so many inodes, and recall no lease. Call it before the first lock. */
+void txn_take_inodes(struct meta_txn *txn, uint32_t inodes);
 /* So many verbs will run in it, each with so many inodes at most (op_batch.c). Each reads what
  * those before it have written. Call it before the first lock. From then on all functions that lock
  * may return -ERR_CHANGED: there are several verbs, and the row is not delegated to who asks. */

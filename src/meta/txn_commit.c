@@ -379,8 +379,9 @@ void txn_end(struct meta_txn *txn)
     for (uint32_t i = 0; i < txn->inode_count; i++)
         mem_free(txn->inodes[i].shards);
     store_batch_fini(&txn->batch);
-    if (txn->steps > 0) {
+    if (txn->inodes != txn->room.inodes)
         mem_free(txn->inodes);
+    if (txn->steps > 0) {
         mem_free(txn->dentries);
         mem_free(txn->orphans);
     }

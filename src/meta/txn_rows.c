@@ -24,7 +24,8 @@ static int check_delegation(struct meta_txn *txn, uint64_t dir, bool is_file)
         return 0;
     if (txn->steps > 1)
         return -ERR_CHANGED;
-    txn->delegated = txn->change.is_alone = false;
+    if (txn->delegated)
+        txn->delegated = txn->change.is_alone = false;
     asker.changes &= !is_file && txn->steps == 0; /* G6 */
     return delegation_check(txn->mg, &asker, dir);
 }
@@ -56,7 +57,8 @@ int txn_shard(struct meta_txn *txn, uint64_t ino, uint32_t shard, struct txn_ino
         txn->foreign = true;
         return -EACCES;
     }
-    if (row.nlink == 0 && !txn->reaping && orphan_is_deleting(txn->mg, ino))
+    if (row.nlink == 0 && !txn->reaping &&
+        orphan_is_gone(txn->mg, ino, txn->terms.applier ? 0 : txn->change.session))
         return -ESTALE;
     if (group == txn->mg->id)
         result = check_delegation(txn, delegation_dir_of(ino, &row), !S_ISDIR(row.mode));

@@ -6,6 +6,7 @@
 
 #include "base/mem.h"
 #include "client/client_lock.h"
+#include "client/pins.h"
 #include "cmd/files.h"
 #include "cmd/quota_admin.h"
 #include "cmd/session.h"
@@ -15,6 +16,7 @@
 #include "cmd/trash_admin.h"
 #include "cmd/volume_admin.h"
 #include "map/admin.h"
+#include "meta/meta_internal.h"
 #include "reply.h"
 #include "session/keys.h"
 #include "site/admin.h"
@@ -64,6 +66,26 @@ static void compete(void)
     fiber_sleep(STEP_NS);
     client_unlock(file, lock.owner);
     fiber_sleep(STEP_NS);
+}
+
+static may_yield void pin_all(void *client, struct slice inos)
+{
+    for (uint64_t ino, at = 0; at + sizeof ino <= inos.bytes; at += sizeof ino) {
+        memcpy(&ino, (const uint8_t *)inos.data + at, sizeof ino);
+        struct client_file *file = client_pin(client, ino);
+        (void)!client_file_register(file);
+        (void)client_release(file);
+    }
+}
+
+/* A pinner hears of a file that it has removed, once the primary's grace is over. */
+static void pin(void)
+{
+    struct client *client = stage_client(STAGE_SESSION, LIED_TO_NS);
+    client_on_removed(client, pin_all, client);
+    (void)!client_unlink(client, &stage_root, CFS_ROOT_INO, slice_of("before", 6));
+    fiber_sleep(META_REOPEN_GRACE_NS + STEP_NS);
+    client_leave(client);
 }
 
 /* The last word of a simulated key is the second at which it ends. */
@@ -386,6 +408,7 @@ const struct scene reply_scenes[] = {
      scene_trees,
      {RPC_VOLUME, RPC_CLONE, RPC_SHARD_JOIN, RPC_GETATTR, RPC_SCHEDULE, RPC_LIMIT},
      CAST_TWO_NODES},
+    {"pins", pin, NULL, {RPC_PINNER, RPC_REMOVED}, CAST_SPEAKER},
 };
 const uint8_t reply_scene_count = ARRAY_COUNT(reply_scenes);
 

@@ -1,6 +1,6 @@
 # Whole clusters in one process; see cluster.h.
 cluster_lib = static_library('cluster', files('cluster.c', 'cluster_fsck.c', 'forger.c', 'meta_model.c', 'noise.c', 'pair.c', 'pair_users.c',
-  'plain_file.c', 'scale_grow.c', 'scale_world.c', 'tier_run.c', 'tree.c'), include_directories: inc)
+  'pinner.c', 'plain_file.c', 'scale_grow.c', 'scale_world.c', 'tier_run.c', 'tree.c'), include_directories: inc)
 sim_libs = [cluster_lib, node_lib, client_lib, meta_lib, data_lib, group_lib, map_lib, raft_lib, store_lib,
             net_lib, env_lib, format_lib, base_lib]
 foreach name : ['backup', 'blackout', 'cells', 'copies', 'dense', 'grow', 'hosts', 'mend', 'pause', 'refill', 'shape', 'wide']
@@ -34,6 +34,8 @@ foreach name : ['levels', 'sites', 'site_applier', 'site_join', 'site_line', 'si
     timeout: 300)
 endforeach
 test('sim-delegation', executable('delegation_test', files('delegation_storm.c', 'delegation_test.c'),
+  include_directories: inc, link_with: sim_libs, dependencies: [scenes, isal, xxhash]), suite: 'unit', timeout: 300)
+test('sim-pins', executable('pins_test', files('pins_run.c', 'pins_storm.c', 'pins_test.c'),
   include_directories: inc, link_with: sim_libs, dependencies: [scenes, isal, xxhash]), suite: 'unit', timeout: 300)
 test('sim-exports', executable('exports_test', files('exports_test.c'), include_directories: inc,
   link_with: [session_lib] + sim_libs, dependencies: [scenes, isal, xxhash, jansson, resolv]), suite: 'unit', timeout: 120)

@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "cluster_fsck.h"
 #include "map/admin.h"
+#include "pinner.h"
 #include "site/site_internal.h"
 
 enum { ENTRIES_MAX = 4096, XATTR_BYTES = 1024, FLAPS = 12 };
@@ -109,6 +110,8 @@ void pair_connect(struct pair *pair)
         struct pair_site *site = &pair->all[i / PAIR_MOUNTS];
         const struct client_options options = {.hard = true, .delegates = true, .noatime = true};
         site->mounts[i % PAIR_MOUNTS] = cluster_client_as(site->cluster, &options, &map);
+        if (pinner_is_in(pair->seed))
+            pinner_start(site->mounts[i % PAIR_MOUNTS]);
         PAIR_CHECK(pair, map_client_wait_newer(map, 0, env_now_ns() + ADMIN_NS));
     }
 }

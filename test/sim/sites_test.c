@@ -130,7 +130,7 @@ static may_yield void run_fiber(void *arg)
         printf("seed %llu: %u records, %u judged, %u reports, %u published, %.0f s\n",
                (unsigned long long)pair->seed, run->users.record_count, run->users.judged,
                run->users.reports, run->users.published, (double)sim_now_ns(pair->sim) / 1e9);
-    pair_hold(pair, 15 * NS_PER_S); /* orphans go */
+    pair_hold(pair, 35 * NS_PER_S); /* orphans go, and data that a loss of power has brought back */
     pair->done = true;
 }
 

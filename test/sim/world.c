@@ -27,6 +27,7 @@
 #include "base/log.h"
 #include "env/level.h"
 #include "kernel.h"
+#include "pinner.h"
 #include "map/admin.h"
 #include "object/object_sim.h"
 
@@ -307,6 +308,9 @@ static void client_fiber(void *arg)
     client->client = cluster_client(&client->world->cluster, &client->map);
     if (client->world->scenario.loads >> LOAD_READERS)
         client->mount = cluster_client_as(&client->world->cluster, &options, &mount_map);
+    if (pinner_is_in(client->world->scenario.seed))
+        pinner_start(client->world->scenario.loads >> LOAD_READERS ? client->mount
+                                                                   : client->client);
     if (client->kernel)
         kernel_mount(client->kernel, client->mount);
     for (uint32_t i = 0; i < LOAD_KINDS; i++) {

@@ -278,8 +278,11 @@ def tree(top):
 def test():
     demo = Cluster()
     with demo.second_mount() as other, concurrent.futures.ThreadPoolExecutor(THREADS) as pool:
-        for scene in (moved, moved_back, passed_through, removed, removed_here):
+        for scene in (moved, moved_back, passed_through, removed):
             scene(demo.mnt, other)
+        with demo.second_mount("nopins", name="plain") as plain:  # as with an older kernel
+            for scene in (removed, removed_here):
+                scene(plain, other)
         next_daemon(demo, other)
         spared(demo, other)
         lost_race(demo, other)

@@ -10,6 +10,7 @@ enum {
     PLAIN_PAGES = 32, /* of a request, unless both sides agree on another number */
     MINOR_PARALLEL_WRITES = 38,
     MINOR_EPOCH = 44,
+    MINOR_PRUNE = 45,
 };
 
 const char *fuse_feature_name(enum fuse_feature feature)
@@ -20,6 +21,7 @@ const char *fuse_feature_name(enum fuse_feature feature)
         [FUSE_FEATURE_LARGE_REQUESTS] = "large_requests",
         [FUSE_FEATURE_EPOCH] = "inc_epoch",
         [FUSE_FEATURE_QUEUES] = "fuse_uring",
+        [FUSE_FEATURE_PINS] = "pins",
     };
     return names[feature];
 }
@@ -39,11 +41,14 @@ static struct fuse_features features_choose(const struct fuse_front *front,
         [FUSE_FEATURE_LARGE_REQUESTS] = pages > PLAIN_PAGES,
         [FUSE_FEATURE_EPOCH] = in->minor >= MINOR_EPOCH,
         [FUSE_FEATURE_QUEUES] = (flags2 & FUSE_OVER_IO_URING) && front->machine.queue_count > 0,
+        [FUSE_FEATURE_PINS] = in->minor >= MINOR_PRUNE,
     };
     struct fuse_features features = {0};
     for (enum fuse_feature feature = 0; feature < FUSE_FEATURES; feature++)
         features.offered |= offers[feature] ? fuse_feature_bit(feature) : 0;
     features.used = features.offered & (front->options.switched ^ ~FUSE_FEATURES_ON_REQUEST);
+    if (client_options_of(front->client)->believe_ns) /* D4 in inodes.c */
+        features.used &= ~fuse_feature_bit(FUSE_FEATURE_PINS);
     const bool large = fuse_features_use(&features, FUSE_FEATURE_LARGE_REQUESTS);
     features.io_bytes = MIN(pages, (uint32_t)(large ? FUSE_PAGES_MAX : PLAIN_PAGES)) * PAGE_BYTES;
     return features;
@@ -114,6 +119,7 @@ int fuse_op_init(struct fuse_request *request)
     front->direct_maps = memory->direct_maps;
     front->expires = memory->expires;
     front->started = true;
+    fuse_pins_start(front);
     waitq_wake_all(&front->idle);
     log_info("fuse-init", "mountpoint=%s kernel=%u.%u flags=%x refused=%x",
              front->options.mountpoint, in.major, in.minor, out.flags, wanted & ~in.flags);

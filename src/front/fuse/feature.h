@@ -13,6 +13,7 @@ enum fuse_feature {
     FUSE_FEATURE_LARGE_REQUESTS,  /* reads and writes of 1 MiB; else of 128 KiB */
     FUSE_FEATURE_EPOCH,           /* one message makes the kernel forget all names (notify.c) */
     FUSE_FEATURE_QUEUES,          /* FUSE over io_uring (queues.c) */
+    FUSE_FEATURE_PINS,            /* removed inodes stay while programs have them (pins.c) */
     FUSE_FEATURES
 };
 

@@ -22,6 +22,7 @@ enum {
     LARGE = 1 << FUSE_FEATURE_LARGE_REQUESTS,
     EPOCH = 1 << FUSE_FEATURE_EPOCH,
     QUEUES = 1 << FUSE_FEATURE_QUEUES,
+    PINS = 1 << FUSE_FEATURE_PINS,
     ALL = (1 << FUSE_FEATURES) - 1,
 };
 
@@ -92,8 +93,8 @@ static may_yield void choices(void)
     const struct fuse_features *features = &test.front.features;
     test.front.machine.queue_count = 2;
     for (uint32_t switched = 0; switched <= ALL; switched++) {
-        const uint32_t used = switched ^ (PLUS | PARALLEL | LARGE);
-        const struct fuse_init_out out = init(44, UINT32_MAX, switched);
+        const uint32_t used = switched ^ (PLUS | PARALLEL | LARGE | PINS);
+        const struct fuse_init_out out = init(45, UINT32_MAX, switched);
         CHECK(features->offered == ALL && features->used == used);
         CHECK(!(out.flags & FUSE_DO_READDIRPLUS) == !(used & PLUS));
         CHECK(!(out.flags2 & FUSE_OVER_IO_URING) == !(used & QUEUES));

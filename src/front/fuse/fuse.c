@@ -28,10 +28,10 @@
  *     asks for the program's end (Ctrl-C). Interrupts are read however many requests wait, and cost
  *     no memory. A request that waits for another program (SETLKW) ends at once.
  * I6. If the attributes have changed since the kernel last got them, an open makes the kernel ask
- *     for them again. An open of a file that has lost its last name meanwhile is refused with
- *     ESTALE, and the kernel looks the name up again. So an open sees all changes of files that
- *     were closed before it, even if the kernel still has old attributes. Nor does an open succeed
- *     by rights that the caller no longer has (again.c).
+ *     for them again. Without pins, an open of a file that has lost its last name meanwhile is
+ *     refused with ESTALE, and the kernel looks the name up again. So an open sees all changes of
+ *     files that were closed before it, even if the kernel still has old attributes.
+ *     Nor does an open succeed by rights that the caller no longer has (again.c).
  * I7. Pages are kept over an open only if the file has not changed since the last one here
  *     (close-to-open); the kernel uses names and attributes until their timeouts.
  * I8. An INTERRUPT comes after its request: one thread reads all channels, and a request is in the
@@ -503,6 +503,7 @@ void fuse_front_init(struct fuse_front *front, struct client *client,
     list_init(&front->visits);
     htable_init(&front->acl_watches);
     fuse_inodes_init(front);
+    fuse_pins_init(front);
     htable_init(&front->sure_owners);
     list_init(&front->latch_waiters);
     waitq_init(&front->dropped);
@@ -626,6 +627,7 @@ static void channels_start(struct fuse_front *front)
 static may_yield void front_drain(struct fuse_front *front)
 {
     uint64_t deadline_ns = env_now_ns() + END_WAIT_NS;
+    fuse_pins_end(front, deadline_ns);
     client_flush_all(front->client);
     while (front->serving > 0 && env_now_ns() < deadline_ns)
         (void)waitq_wait(&front->idle, deadline_ns);
@@ -675,6 +677,7 @@ static may_yield void front_resume(struct fuse_front *front)
         front->devices[i] = device_new(front, keep->devices[i], i);
     fuse_through_resume(&front->through);
     fuse_keep_resume(front);
+    fuse_pins_start(front);
     for (uint32_t i = 0; i < keep->device_count; i++)
         fuse_channel_start(front, front->devices[i]);
 }

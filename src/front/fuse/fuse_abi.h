@@ -474,6 +474,23 @@ struct fuse_notify_inval_entry_out {
 };
 FORMAT_SIZE(struct fuse_notify_inval_entry_out, 16);
 
+/* The name follows as above. */
+struct fuse_notify_delete_out {
+    uint64_t parent;
+    uint64_t child;
+    uint32_t namelen;
+    uint32_t padding;
+};
+FORMAT_SIZE(struct fuse_notify_delete_out, 24);
+
+/* So many nodes follow. */
+struct fuse_notify_prune_out {
+    uint32_t count;
+    uint32_t padding;
+    uint64_t spare;
+};
+FORMAT_SIZE(struct fuse_notify_prune_out, 16);
+
 /* The name follows, without a zero, padded to 8 bytes. */
 struct fuse_dirent {
     uint64_t ino;

@@ -5,6 +5,7 @@
 #include "client/client_adapter.h"
 #include "client/client_lock.h"
 #include "client/kept.h"
+#include "client/pins.h"
 #include "front/fuse/acls.h"
 #include "front/fuse/again.h"
 #include "front/fuse/changed.h"
@@ -18,6 +19,7 @@
 #include "front/fuse/moved.h"
 #include "front/fuse/names.h"
 #include "front/fuse/notify.h"
+#include "front/fuse/pins.h"
 #include "front/fuse/sizes.h"
 #include "front/fuse/through.h"
 
@@ -118,7 +120,8 @@ struct fuse_front {
     uint32_t lock_waits_of[FUSE_WAITED]; /* and those of each user, by a hash */
     struct fuse_inodes inodes;           /* that the kernel has, */
     struct fuse_names files;             /* and all else */
-    struct list holds;                   /* files that LOOKUP holds open for an OPEN (again.c) */
+    struct fuse_pins pins;
+    struct list holds; /* files that LOOKUP holds open for an OPEN (again.c) */
     uint32_t hold_count;
     struct fuse_opener openers[FUSE_AGAIN_COUNT]; /* by thread (again.c) */
     uint64_t slow_ns;              /* when the last slow request was answered (again.c) */

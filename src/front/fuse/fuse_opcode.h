@@ -64,7 +64,9 @@ enum fuse_notify_code {
     FUSE_NOTIFY_INVAL_ENTRY = 3,
     FUSE_NOTIFY_STORE = 4,
     FUSE_NOTIFY_RETRIEVE = 5,
+    FUSE_NOTIFY_DELETE = 6,
     FUSE_NOTIFY_INC_EPOCH = 8,
+    FUSE_NOTIFY_PRUNE = 9,
 };
 
 /* Commands of io_uring to the device. */

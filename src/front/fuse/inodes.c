@@ -3,8 +3,8 @@
  *
  * Problem. A kernel has a directory in one place only. It may fail to follow if another mount has
  * moved the directory (moved.c), so we have to know that place. And programs go on with inodes that
- * were removed: a working directory, an open pipe, a link that they have just come by. Servers keep
- * only open regular files, and say ESTALE. A local file system shows an inode without links.
+ * were removed: a working directory, an open pipe, a link that they have just come by. Without a
+ * pin (pins.c), servers say ESTALE. A local file system shows an inode without links.
  *
  * Way. A table has a row for each such inode, from the first answer about it until the kernel has
  * forgotten it. The row has the last attributes, the place of a directory, and the target of a link
@@ -483,9 +483,12 @@ static struct fuse_inode *removable(const struct fuse_request *request)
     const bool stale = client_options_of(request->front->client)->believe_ns || /* D4 */
                        client_is_past(request->head.nodeid) || PLANT(FUSE_REMOVED_STALE);
     struct fuse_inode *row = stale ? NULL : fuse_inode_find(request->front, request->node);
-    const bool is_lost = /* its mount was cut off. The kernel would go on with its pages. */
-        row && S_ISREG(row->attr.mode) && client_is_open(request->front->client, row->node);
-    return is_lost ? NULL : row;
+    /* A file in use was lost while its mount was cut off. The kernel would go on with its pages. */
+    for (enum client_use use = CLIENT_USE_READ; row && use < CLIENT_USES; use++) {
+        if (client_uses(request->front->client, row->node, use) > 0)
+            return NULL;
+    }
+    return row;
 }
 
 struct wire_attr *fuse_inode_remains(const struct fuse_request *request)

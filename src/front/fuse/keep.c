@@ -259,9 +259,9 @@ void fuse_keep_answered(struct buf *buf)
 
 /* ---- files ------------------------------------------------------------------------------- */
 
-void fuse_keep_file(const struct fuse_request *request, const struct fuse_open_out *open)
+void fuse_keep_file(const struct fuse_handles *handles, uint64_t unique,
+                    const struct fuse_open_out *open)
 {
-    const struct fuse_handles *handles = &request->front->handles;
     struct keep_memory *memory = handles->keep->memory;
     uint32_t number = (uint32_t)open->fh;
     if (number >= KEEP_FILES)
@@ -270,7 +270,7 @@ void fuse_keep_file(const struct fuse_request *request, const struct fuse_open_o
     assert(!row->is_open);
     client_file_opened(fuse_handle_find(handles, open->fh), &row->opened);
     row->generation = (uint32_t)(open->fh >> 32);
-    row->unique = request->head.unique;
+    row->unique = unique;
     row->open_flags = open->open_flags;
     row->sync = handles->rows[number].sync;
     if (memory->files_top <= number)

@@ -21,7 +21,7 @@ enum {
     KEEP_CLOSED = 1024,   /* more than a client has to tell, unless a group is silent */
     KEEP_CRASHES_MAX = 3, /* then a request is answered with EIO */
     KEEP_WRITTEN = 4096,  /* above all errors */
-    KEEP_VERSION = 13,    /* of these structs: +1 with each change of a field */
+    KEEP_VERSION = 14,    /* of these structs: +1 with each change of a field */
 };
 
 enum keep_state {
@@ -124,8 +124,10 @@ uint64_t fuse_keep_free_bytes(const struct fuse_keep *keep);
 
 /* ---- files ----------------------------------------------------------------------------------- */
 
-/* The request is about to be answered with this open file. */
-void fuse_keep_file(const struct fuse_request *request, const struct fuse_open_out *open);
+#define KEEP_PIN UINT64_MAX /* in place of a request's number: the handle is a pin (pins.c) */
+/* The request of that number is about to be answered with this open file. */
+void fuse_keep_file(const struct fuse_handles *handles, uint64_t unique,
+                    const struct fuse_open_out *open);
 /* The next daemon is to tell the servers that this file is closed (M5). */
 void fuse_keep_closed(struct fuse_keep *keep, const struct client_opened *opened);
 /* The handle of that number is free now. */

@@ -37,6 +37,8 @@ static uint32_t files_restore(struct fuse_front *front)
         row->file = client_file_restore(front->client, &kept->opened);
         if (client_file_access(row->file) & META_WRITES)
             client_latch(front->client, kept->opened.ino, true); /* latch.c */
+        if (kept->unique == KEEP_PIN)
+            fuse_pins_resume(front, (uint64_t)kept->generation << 32 | number);
         fuse_acl_watch(front, kept->opened.ino);
         count++;
     }

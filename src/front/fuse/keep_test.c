@@ -369,7 +369,7 @@ static void open_and_close_file(void)
 {
     struct fuse_request request = {.front = &front};
     const struct fuse_open_out open = {.fh = fuse_handle_add(&front.handles, file)};
-    fuse_keep_file(&request, &open);
+    fuse_keep_file(&request.front->handles, request.head.unique, &open);
     *phase = OPENED;
     (void)fuse_handle_remove(&front.handles, open.fh);
     *phase = CLOSED;

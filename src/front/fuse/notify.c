@@ -73,6 +73,7 @@ struct fuse_notice {
     struct fuse_out_header head;
     union {
         struct fuse_notify_inval_entry_out entry;
+        struct fuse_notify_delete_out delete;
         struct fuse_notify_store_out store;
     } what;
     char name[META_NAME_MAX + 1];
@@ -372,6 +373,31 @@ void fuse_drop_range(struct fuse_front *front, uint64_t ino, uint64_t from, uint
     (void)forget_inode(front, front->devices[0], ino, (int64_t)from, (int64_t)(to - from));
 }
 
+/* ---- inodes that the kernel has -------------------------------------------------------------- */
+
+/* A store of no bytes changes nothing. */
+bool fuse_knows_inode(struct fuse_front *front, uint64_t ino)
+{
+    struct fuse_notify_store_out what = {.nodeid = fuse_node_of(front, ino)};
+    struct fuse_out_header head = {.len = sizeof head + sizeof what, .error = FUSE_NOTIFY_STORE};
+    const struct iovec parts[2] = {{&head, sizeof head}, {&what, sizeof what}};
+    return front->devices[0]->writev(front->devices[0], parts, 2) != -ENOENT;
+}
+
+void fuse_prune(struct fuse_front *front, const uint64_t *inos, uint32_t count)
+{
+    struct fuse_notify_prune_out what = {0};
+    for (uint32_t done = 0; done < count; done += what.count) {
+        what.count = MIN(count - done, (uint32_t)(FUSE_STORE_BYTES / sizeof *inos));
+        const size_t bytes = what.count * sizeof *inos;
+        struct fuse_out_header head = {.len = (uint32_t)(sizeof head + sizeof what + bytes),
+                                       .error = FUSE_NOTIFY_PRUNE};
+        const struct iovec parts[3] = {
+            {&head, sizeof head}, {&what, sizeof what}, {(void *)(uintptr_t)&inos[done], bytes}};
+        note_failure(inos[done], front->devices[0]->notify(front->devices[0], parts, 3));
+    }
+}
+
 /* ---- pages that the kernel has --------------------------------------------------------------- */
 
 #define PROBE_UNIQUE (1ULL << 62) /* the kernel's own numbers do not get there */
@@ -476,6 +502,19 @@ struct fuse_notice *fuse_forget_name(struct fuse_front *front, uint64_t dir, str
     notice_send(notice, FUSE_NOTIFY_INVAL_ENTRY,
                 (struct iovec){&notice->what.entry, sizeof notice->what.entry},
                 (struct iovec){notice->name, name.bytes + 1});
+    return notice;
+}
+
+struct fuse_notice *fuse_delete_name(struct fuse_front *front, const struct client_place *place,
+                                     uint64_t node)
+{
+    struct fuse_notice *notice = notice_new(front->devices[0], place->dir);
+    notice->what.delete = (struct fuse_notify_delete_out){
+        .parent = fuse_node_of(front, place->dir), .child = node, .namelen = place->name.bytes};
+    memcpy(notice->name, place->name.data, place->name.bytes);
+    notice_send(notice, FUSE_NOTIFY_DELETE,
+                (struct iovec){&notice->what.delete, sizeof notice->what.delete},
+                (struct iovec){notice->name, place->name.bytes + 1});
     return notice;
 }
 

@@ -36,6 +36,10 @@ bool fuse_is_clearing(const struct fuse_front *front, uint64_t ino);
 may_yield bool fuse_send_size(struct fuse_front *front, uint64_t ino, uint64_t size);
 /* Wait until no store of a greater size is on its way to the kernel. */
 may_yield void fuse_await_stores(struct fuse_front *front, uint64_t ino, uint64_t size);
+/* Has the kernel the inode? It forgets nothing by this question. */
+may_yield bool fuse_knows_inode(struct fuse_front *front, uint64_t ino);
+/* Have it drop those of the inodes that nobody uses, with their names and pages. */
+may_yield void fuse_prune(struct fuse_front *front, const uint64_t *inos, uint32_t count);
 /* Has the kernel the page at this offset, valid and within its size? That waits for no lock. */
 may_yield bool fuse_has_page(struct fuse_request *request, uint64_t ino, uint64_t offset);
 /* The same for the request's file, and are these bytes of the page all zero? */
@@ -59,6 +63,9 @@ uint64_t *fuse_named_ns(struct fuse_front *front, uint64_t ino);
 struct fuse_notice;
 struct fuse_notice *fuse_forget_name(struct fuse_front *front, uint64_t dir, struct slice name,
                                      uint32_t flags);
+/* The same for the directory of that node, which is gone: the kernel takes it for removed. */
+struct fuse_notice *fuse_delete_name(struct fuse_front *front, const struct client_place *place,
+                                     uint64_t node);
 /* Was the kernel seen to have the name, by the deadline? Only if front->expires. */
 may_yield bool fuse_has_name(struct fuse_front *front, const struct client_place *place,
                              uint64_t deadline_ns);

@@ -699,7 +699,7 @@ static void opening_body(void)
     CHECK(kernel_ask_in_vain(0) == 8000 && !client_is_mixed(test.front.client, test.ino));
 }
 
-/* K10 in client/known.c, and the size of an answer that the kernel has dropped before the first open. */
+/* K10 in client/known.c, and the size of an answer that was dropped before the first open. */
 static void reopen_body(void)
 {
     const struct fuse_open_in open = {.flags = O_RDONLY | O_NOATIME};

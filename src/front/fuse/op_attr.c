@@ -286,8 +286,10 @@ static may_yield void take_truncate(struct fuse_request *request, const struct f
     fuse_idmap_opens(request);
     if (opened || fuse_is_second_try(request))
         fuse_owner_opens(request);
-    const bool is_meant = opened || (fuse_is_second_try(request) &&
-                                     client_is_open(request->front->client, request->head.nodeid));
+    const bool is_meant = opened ||
+                          fuse_features_use(&request->front->features, FUSE_FEATURE_PINS) ||
+                          (fuse_is_second_try(request) &&
+                           client_is_open(request->front->client, request->head.nodeid));
     request->cred.access = META_WRITES | META_BY_PROGRAM | (is_meant ? META_STAYS : 0);
     request->cred.judged_age_ns =
         opened ? env_now_ns() - judged_ns + 1 : fuse_judged_age_ns(request);

@@ -66,6 +66,8 @@ int fuse_op_lookup(struct fuse_request *request)
         result = client_getattr(client, &request->cred, place.dir, &attr);
     else
         result = fuse_lookup(request, &place, &attr);
+    if (result == 0 && itself && attr.nlink == 0)
+        result = -ESTALE; /* the kernel had let it go (N2 in meta/pins.c) */
     const bool asks_again = result == 0 && fuse_forget_old_acl(request, &attr);
     if (result == 0 && !itself && !parent && S_ISDIR(attr.mode)) {
         fuse_check_snapshots(request, &place);
@@ -75,6 +77,8 @@ int fuse_op_lookup(struct fuse_request *request)
         result = fuse_check_moved(request, &place, &attr);
     else if (result == -ENOENT)
         fuse_note_absent(request, &place);
+    if (result == -ENOENT)
+        fuse_pins_absent(request->front, &place);
     if (result == 0)
         result = client_count_blocks(client, &attr);
     if (result == 0)

@@ -109,12 +109,13 @@ static may_yield int open_undo(struct fuse_request *request, uint64_t fh, int re
 
 /* Has the file no name, and was it not open here? Then the kernel used an old name entry, and the
  * name may belong to another file by now. After ESTALE the kernel looks the name up again, and
- * opens that file. */
-static bool replaced(const struct client_file *file)
+ * opens that file. With pins the kernel has no old names, and may have come by /proc/self/fd. */
+static bool replaced(const struct fuse_front *front, const struct client_file *file)
 {
     struct wire_attr attr;
     client_file_attr(file, &attr);
-    return attr.nlink == 0 && client_file_only(file);
+    return attr.nlink == 0 && client_file_only(file) &&
+           !fuse_features_use(&front->features, FUSE_FEATURE_PINS);
 }
 
 /* What the flags of an open ask for. */
@@ -158,7 +159,7 @@ int fuse_op_open(struct fuse_request *request)
         fuse_forget_attr(request, request->head.nodeid);
     if (result < 0)
         return result;
-    if (!held && replaced(file))
+    if (!held && replaced(request->front, file))
         result = -ESTALE;
     else if (request->replied) /* interrupted */
         result = -ERR_CANCELED;
@@ -177,7 +178,7 @@ int fuse_op_open(struct fuse_request *request)
     if ((in.flags & O_ACCMODE) == O_RDWR)
         client_file_will_mix(file);
     open_encode(request, file, in.flags, &out);
-    fuse_keep_file(request, &out);
+    fuse_keep_file(&request->front->handles, request->head.unique, &out);
     fuse_opener_note(request, out.fh, judged_ns);
     if ((in.flags & O_ACCMODE) == O_RDWR) {
         fuse_latch_await(request);                   /* Z2 in latch.c */
@@ -218,7 +219,7 @@ static may_yield int reply_created(struct fuse_request *request, const struct fu
     fuse_note_open(request->front, file, true);
     fuse_entry_encode(request, &attr, &out.entry);
     open_encode(request, file, in->flags, &out.open);
-    fuse_keep_file(request, &out.open);
+    fuse_keep_file(&request->front->handles, request->head.unique, &out.open);
     result = fuse_reply(request, &out, sizeof out);
     return result < 0 ? open_undo(request, out.open.fh, result) : 0;
 }
@@ -270,9 +271,9 @@ int fuse_op_tmpfile(struct fuse_request *request)
  * listing goes on. */
 int fuse_op_opendir(struct fuse_request *request)
 {
-    struct client_file *file = client_open_dir(request->front->client, request->head.nodeid);
+    struct client_file *file = client_pin(request->front->client, request->head.nodeid);
     struct fuse_open_out out = {.fh = fuse_handle_add(&request->front->handles, file)};
-    fuse_keep_file(request, &out);
+    fuse_keep_file(&request->front->handles, request->head.unique, &out);
     fuse_acl_watch(request->front, request->head.nodeid);
     int result = fuse_reply(request, &out, sizeof out);
     return result < 0 ? open_undo(request, out.fh, result) : 0;

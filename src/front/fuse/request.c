@@ -23,7 +23,7 @@ static may_yield int op_nothing(struct fuse_request *request)
     return fuse_reply(request, NULL, 0);
 }
 
-/* Node ids are inode numbers. Of regular files only the numbers of snapshots are kept. */
+/* Node ids are inode numbers. */
 static void forget(struct fuse_front *front, uint64_t node, uint64_t lookups)
 {
     const bool stands_in = fuse_is_stand_in(front, node);
@@ -31,6 +31,7 @@ static void forget(struct fuse_front *front, uint64_t node, uint64_t lookups)
                        lookups);
     fuse_moved_forgets(front, node, lookups);
     fuse_inode_forget(front, node, lookups);
+    fuse_pins_forget(front, node, lookups);
     fuse_idmap_forget(front, node);
 }
 
@@ -274,6 +275,7 @@ int fuse_reply_node(struct fuse_request *request, const struct wire_attr *attr, 
     if (node == attr->ino)
         *fuse_named_ns(request->front, attr->ino) = env_now_ns();
     fuse_inode_told(request->front, node, attr, 1);
+    fuse_pins_told(request->front, node);
     fuse_idmap_told(request, node, attr);
     fuse_attr_encode(attr, &entry.attr);
     entry.attr.ino = fuse_shown_ino(request->front, attr->ino);
@@ -333,6 +335,7 @@ void fuse_entry_encode(struct fuse_request *request, const struct wire_attr *att
     if (request->node != request->head.nodeid)
         name_ns = 0; /* D1 in inodes.c */
     fuse_inode_told(request->front, attr->ino, attr, 1);
+    fuse_pins_told(request->front, attr->ino);
     fuse_idmap_told(request, attr->ino, attr);
     *ret_entry = (struct fuse_entry_out){.nodeid = fuse_node_of(request->front, attr->ino)};
     client_past_hold(client, attr->ino);

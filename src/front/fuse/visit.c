@@ -43,6 +43,7 @@
 
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 
 #include "base/assert.h"
 #include "base/mem.h"
@@ -264,6 +265,26 @@ int fuse_visit_dir(struct fuse_front *front, uint64_t node, uint64_t deadline_ns
     return await_look(visit, deadline_ns);
 }
 
+/* Linux ends the watches of an inode without links when it drops a name of it
+ * (dentry_unlink_inode). A look by handle makes no name, but a peek does. That of a
+ * directory fails, since it has no parent, but only after it has made the name. */
+int fuse_visit_removed(struct fuse_front *front, uint64_t ino)
+{
+    const struct fuse_inode *row = fuse_inode_find(front, ino);
+    const bool is_dir = row && S_ISDIR(row->attr.mode);
+    fuse_serving_resumes(front); /* as if this were a request (V3) */
+    const int result = is_dir ? fuse_visit_dir(front, ino, env_now_ns() + VISIT_NS)
+                              : fuse_visit_look(front, ino, false, env_now_ns() + VISIT_NS);
+    if (result == 0) {
+        struct fuse_visit *visit = visit_new(front, ino, false);
+        visit->dir = is_dir ? ino : 0;
+        visit->peeks = true;
+        (void)await_look(visit, env_now_ns() + VISIT_NS); /* by handle, no request arrives */
+    }
+    fuse_serving_pauses(front);
+    return result;
+}
+
 /* It takes no lock, but is named like a visit that does: the holder's name may be in use by an
  * earlier visit, which waits for the READ (V5). The caller puts it. */
 static may_yield struct fuse_visit *visit_for_read(struct fuse_front *front,
@@ -379,6 +400,7 @@ static may_yield int reply_file(struct fuse_request *request, struct wire_attr *
         fuse_note_visit(request->front, attr);
     else
         fuse_forget_attr(request, attr->ino);
+    fuse_pins_told(request->front, attr->ino);
     fuse_idmap_told(request, attr->ino, attr);
     fuse_attr_encode(attr, &entry.attr);
     entry.attr.ino = fuse_shown_ino(request->front, attr->ino);

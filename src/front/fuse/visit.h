@@ -28,6 +28,9 @@ may_yield must_check int fuse_visit_look(struct fuse_front *front, uint64_t ino,
 /* The same for the directory that the kernel knows by this node. */
 may_yield must_check int fuse_visit_dir(struct fuse_front *front, uint64_t node,
                                         uint64_t deadline_ns);
+/* Outside of requests: have the kernel see that the inode has no links, so that no watch of inotify
+ * keeps it. Errors of fuse_visit_look. */
+may_yield must_check int fuse_visit_removed(struct fuse_front *front, uint64_t ino);
 /* For a READ that has pages of the file locked: the size that the kernel has. Errors as for
  * fuse_visit_lock. */
 may_yield must_check int fuse_visit_size(struct fuse_front *front, const struct client_file *file,
