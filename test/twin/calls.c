@@ -54,6 +54,19 @@ static int64_t run_open(struct side *side, const struct call *call)
     return side->fds[call->slot] < 0 ? -1 : 0;
 }
 
+/* The new descriptor takes the place of the old one. */
+static int64_t run_reopen(struct side *side, const struct call *call)
+{
+    char path[32];
+    snprintf(path, sizeof path, "/proc/self/fd/%d", side->fds[call->slot]);
+    int fd = open(path, chosen(call));
+    if (fd < 0)
+        return -1;
+    int result = close(side->fds[call->slot]);
+    side->fds[call->slot] = fd;
+    return result;
+}
+
 static int64_t run_pread(struct side *side, const struct call *call)
 {
     return got(side, pread(side->fds[call->slot], side->data, call->length, (off_t)call->offset));
@@ -373,8 +386,13 @@ static const struct choice opens[] = {
     CHOICE(O_WRONLY | O_APPEND | O_CREAT, APPEND),
     CHOICE(O_RDWR | O_DIRECT, DIRECT),
     CHOICE(O_WRONLY | O_DIRECT, DIRECT),
+    CHOICE(O_PATH, PATHS),
+    CHOICE(O_PATH | O_NOFOLLOW, PATHS),
     LAST,
 };
+static const struct choice reopens[] = {CHOICE(O_RDONLY, PATHS), CHOICE(O_RDWR, PATHS),
+                                        CHOICE(O_RDWR | O_TRUNC, PATHS), CHOICE(O_PATH, PATHS),
+                                        LAST};
 static const struct choice seeks[] = {CHOICE(SEEK_SET, DATA), CHOICE(SEEK_CUR, DATA),
                                       CHOICE(SEEK_END, DATA), LAST};
 static const struct choice allocations[] = {
@@ -415,6 +433,7 @@ enum {
 
 const struct operation operations[] = {
     {"open", 12, FEATURE_DATA, FILE_NAME | SLOT, run_open, opens},
+    {"reopen", 10, FEATURE_PATHS, FD, run_reopen, reopens},
     {"close", 3, FEATURE_DATA, FD, run_close, NULL},
     {"pread", 15, FEATURE_DATA, FD | RANGE, run_pread, NULL},
     {"pwrite", 15, FEATURE_DATA, FD | RANGE, run_pwrite, NULL},

@@ -251,7 +251,7 @@ static void usage(void)
         "  --model DIR    a directory in a tmpfs (/dev/shm)\n"
         "  --plant FAULT  play a fault of a mount: stale, append, create, list; it must be found\n"
         "\n"
-        "features (not on unless asked for: bare, blind, locks, top):\n");
+        "features (not on unless asked for: bare, blind, paths, locks, top):\n");
     for (uint32_t i = 0; i < FEATURES_COUNT; i++)
         printf("  %-14s %s\n", features[i].name, features[i].help);
 }
@@ -354,7 +354,7 @@ int main(int argc, char **argv)
         .workers = 4,
         .seed = hash_u64((uint64_t)now.tv_sec * NS_PER_S + (uint64_t)now.tv_nsec) % 1000000000,
         .features = ((1u << FEATURES_COUNT) - 1) & ~(1u << FEATURE_BARE) & ~(1u << FEATURE_LOCKS) &
-                    ~(1u << FEATURE_BLIND) & ~(1u << FEATURE_TOP),
+                    ~(1u << FEATURE_BLIND) & ~(1u << FEATURE_PATHS) & ~(1u << FEATURE_TOP),
     };
     parse(&twin, argc, argv);
     twin.pid = getpid();

@@ -39,6 +39,7 @@ enum {
     X(POSITION, "position", "where a descriptor stands after an append")                           \
     X(RESERVE, "reserve", "fallocate with FALLOC_FL_KEEP_SIZE alone")                              \
     X(GONE, "gone", "directories that are removed while they are open")                            \
+    X(PATHS, "paths", "O_PATH, and opening again through /proc, also after a removal")             \
     X(LOCKS, "locks", "flock and fcntl locks")                                                     \
     X(TOP, "top", "work in DIRECTORY itself, which must be empty: for a mount's root")
 
