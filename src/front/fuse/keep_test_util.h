@@ -18,6 +18,7 @@
 #include "base/mem.h"
 #include "client/fake_server_test.h"
 #include "front/fuse/keep.h"
+#include "front/fuse/kill_test_util.h"
 
 /* ---- the kernel ------------------------------------------------------------------------------ */
 
@@ -170,18 +171,9 @@ static may_yield void daemon_fiber(void *arg)
     fuse_channel_start(&front, &device);
 }
 
-static void drop_nothing(struct buf *buf)
-{
-}
-
 static void kill_daemon(void)
 {
-    sim_node_crash(fake.client_node);
-    for (uint32_t i = 0; i < KEEP_REQUESTS; i++) /* its memory is no longer its own */
-        keep->bufs[i].drop = drop_nothing;
-    munmap(keep->memory, sizeof *keep->memory);
-    sim_node_restart(fake.client_node);
-    reactor_spawn(sim_node_reactor(fake.client_node), "daemon", daemon_fiber, NULL);
+    kill_and_start(keep, daemon_fiber);
 }
 
 static bool all_over(void *context)

@@ -17,6 +17,7 @@
 #include "client/fake_server_test.h"
 #include "format/wire_recall.h"
 #include "front/fuse/keep.h"
+#include "front/fuse/kill_test_util.h"
 
 enum { QUEUE = 64, REQUEST_BYTES = 256, MINOR_PRUNE = 45, SECRET = 77 };
 #define STEP_NS  (20 * NS_PER_US)
@@ -246,18 +247,9 @@ static may_yield void daemon_fiber(void *arg)
     fuse_channel_start(&front, &device);
 }
 
-static void drop_nothing(struct buf *buf)
-{
-}
-
 static void replace_daemon(void)
 {
-    sim_node_crash(fake.client_node);
-    for (uint32_t i = 0; i < KEEP_REQUESTS; i++) /* its memory is no longer its own */
-        keep->bufs[i].drop = drop_nothing;
-    munmap(keep->memory, sizeof *keep->memory);
-    sim_node_restart(fake.client_node);
-    reactor_spawn(sim_node_reactor(fake.client_node), "daemon", daemon_fiber, NULL);
+    kill_and_start(keep, daemon_fiber);
     fake.mapless = true; /* as any new process */
     sim_run_for(fake.sim, NS_PER_MS);
     fake.mapless = false;
