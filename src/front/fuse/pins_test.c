@@ -18,6 +18,7 @@
 #include "format/wire_recall.h"
 #include "front/fuse/keep.h"
 #include "front/fuse/kill_test_util.h"
+#include "front/fuse/visit.h"
 
 enum { QUEUE = 64, REQUEST_BYTES = 256, MINOR_PRUNE = 45, SECRET = 77 };
 #define STEP_NS  (20 * NS_PER_US)
@@ -47,6 +48,7 @@ static struct {
     bool uses;  /* which a program keeps, */
     bool loses; /* or which gets lost */
     bool peeks_hang;
+    bool looks_hang;
     uint32_t questions; /* whether it has a node */
 } kernel;
 
@@ -159,6 +161,11 @@ static may_yield int64_t kernel_visit(struct fuse_device *self, const struct fus
             fiber_sleep(NS_PER_MS);
         node->watched &= !node->is_unlinked;
         return 0;
+    }
+    if (kernel.looks_hang) {
+        kernel.looks_hang = false;
+        fiber_sleep(2 * VISIT_NS);
+        return -1;
     }
     begin_call(FUSE_LOOKUP, errand->handle, (struct slice){0}, ".");
     while (kernel.awaited != 0)
@@ -464,6 +471,17 @@ static void slow_visit_holds_up_no_sweep(void **state)
     expect_pins_after(SWEPT_NS, 0);
 }
 
+/* I5 */
+static void late_visit_is_repeated(void **state)
+{
+    const uint64_t watched = make_file("watched");
+    kernel.nodes[watched].watched = kernel.looks_hang = true;
+    assert_int_equal(tell(watched), 1);
+    expect_pins_after(VISIT_NS, 1);
+    assert_false(kernel.looks_hang);
+    expect_pins_after(2 * SWEPT_NS, 0);
+}
+
 /* The server has not waited for us. */
 static void late_pin_ends(void **state)
 {
@@ -552,6 +570,7 @@ int main(void)
         SCENE(watch_keeps_no_file),
         SCENE(watch_keeps_no_directory),
         SCENE(slow_visit_holds_up_no_sweep),
+        SCENE(late_visit_is_repeated),
         SCENE(late_pin_ends),
         SCENE(next_daemon_asks_the_kernel),
         SCENE(next_daemon_goes_on_with_pins),
