@@ -7,7 +7,7 @@
 #include "client/client.h"
 
 /* Called before servers delete inodes that have lost their last name. inos: uint64_t[], not
- * aligned. Those stay that are registered when it returns, unless that takes 1.5 s. */
+ * aligned. An inode stays if it is registered when this returns. Servers wait 1.5 s for that. */
 typedef may_yield void (*client_removed_fn)(void *context, struct slice inos);
 /* Set who is called, and tell the servers. Nobody waits for that: a later request comes later.
  * Only the first call counts. */

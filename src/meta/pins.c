@@ -27,8 +27,8 @@
  * The next primary tells of the same orphans again.
  *
  * Limits. An orphan waits for PAUSE_MAX_NS and that term at most. That is less than a
- * write at its quota waits for room (steward.c). Who is silent for that term loses the inodes of
- * the round. Until his connection ends, all deletions that he hears of are that much later. */
+ * write at its quota waits for room (steward.c). A mount that is silent for that term loses the
+ * inodes of the round. Until its connection ends, all deletions that it hears of are that late. */
 #include "meta/pins.h"
 
 #include <string.h>

@@ -17,7 +17,7 @@ struct meta_pins {
     uint64_t tickets;      /* given out */
     uint32_t count;
     uint32_t room;
-    bool tells; /* a fiber does */
+    bool tells; /* a fiber works through the queue */
 };
 
 /* Serve RPC_PINNER. context: the service. */

@@ -165,7 +165,7 @@ static may_yield void reap_one(struct meta_group *mg, struct meta_orphan *orphan
     fiber_sleep(REAP_PAUSE_NS);
 }
 
-/* Delete those that are still small, and say so by leaving their flag. */
+/* Delete the orphans that are still small. The others lose their flag small. */
 static may_yield int delete_small(struct meta_group *mg, struct meta_orphan **some, uint32_t count)
 {
     struct meta_txn txn;

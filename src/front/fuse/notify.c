@@ -228,7 +228,7 @@ static may_yield int64_t invalidate(struct fuse_front *front, struct fuse_device
     return sent;
 }
 
-/* Who waits for it frees it. If he has left, its fiber does. */
+/* The waiter frees it. If the waiter has left, the drop's fiber does. */
 struct page_drop {
     struct list link; /* in front->page_drops, while somebody waits for it */
     struct fuse_front *front;

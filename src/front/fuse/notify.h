@@ -36,7 +36,7 @@ bool fuse_is_clearing(const struct fuse_front *front, uint64_t ino);
 may_yield bool fuse_send_size(struct fuse_front *front, uint64_t ino, uint64_t size);
 /* Wait until no store of a greater size is on its way to the kernel. */
 may_yield void fuse_await_stores(struct fuse_front *front, uint64_t ino, uint64_t size);
-/* Has the kernel the inode? It forgets nothing by this question. */
+/* Does the kernel have the inode? Unlike fuse_has_inode, this leaves its attributes valid. */
 may_yield bool fuse_knows_inode(struct fuse_front *front, uint64_t ino);
 /* Have it drop those of the inodes that nobody uses, with their names and pages. */
 may_yield void fuse_prune(struct fuse_front *front, const uint64_t *inos, uint32_t count);

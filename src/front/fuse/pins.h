@@ -18,7 +18,7 @@ struct fuse_pins {
     struct waitq pinned;   /* there is a new one */
     uint64_t pause_ns;     /* until they are looked at next; 0: no fiber does that */
     struct list unvisited; /* pins, by the time of their visit */
-    bool visits;           /* a fiber does that */
+    bool visits;           /* a fiber works through that list */
 };
 
 void fuse_pins_init(struct fuse_front *front);

@@ -266,8 +266,8 @@ int fuse_visit_dir(struct fuse_front *front, uint64_t node, uint64_t deadline_ns
 }
 
 /* Linux ends the watches of an inode without links when it drops a name of it
- * (dentry_unlink_inode). A look by handle makes no name, but a peek does. That of a
- * directory fails, since it has no parent, but only after it has made the name. */
+ * (dentry_unlink_inode). A look by handle makes no name, but a peek does. A peek at a removed
+ * directory fails for lack of a parent. It has made the name by then. */
 int fuse_visit_removed(struct fuse_front *front, uint64_t ino)
 {
     const struct fuse_inode *row = fuse_inode_find(front, ino);
