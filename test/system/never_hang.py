@@ -32,6 +32,7 @@ SLACK = 1.0   # of a busy machine
 AT_ONCE = 1.0
 END = 5.0     # umount, and the end of a mount's process
 MIB = 1 << 20
+BACKGROUND_MAX = 128  # FUSE_BACKGROUND_MAX
 
 
 def enter_namespace():
@@ -130,6 +131,15 @@ def mapped(fd):
     return lambda: memory[3 * MIB]
 
 
+def stored(fd):
+    """msync of more runs of pages than Linux has writebacks under way."""
+    pages = 2 * BACKGROUND_MAX + 2
+    memory = mmap.mmap(fd, pages * mmap.PAGESIZE)
+    for page in range(0, pages, 2):
+        memory[page * mmap.PAGESIZE] = 1
+    return memory.flush
+
+
 def locked(fd):
     fcntl.lockf(fd, fcntl.LOCK_EX)
     return lambda: os.close(fd)
@@ -172,6 +182,7 @@ CALLS = [
     ("try-lock", opened(os.O_RDWR, 0, lambda fd: lambda: fcntl.lockf(
         fd, fcntl.LOCK_EX | fcntl.LOCK_NB)), ["EIO"]),
     ("mmap", opened(os.O_RDONLY, 4 * MIB, mapped), ["SIGBUS"]),
+    *((f"msync-{i}", opened(os.O_RDWR, 2 * MIB, stored), ["EIO"]) for i in range(3)),
     ("statfs", at_path(os.statvfs), ["EIO"]),  # by a path: df of the mount itself has an answer
 ]
 
@@ -360,7 +371,7 @@ def usable(mnt, held):
 
 
 def outage(demo, mount, how):
-    waiting = [call for call in CALLS if call[0] != "close"]
+    waiting = [call for call in CALLS if call[0] != "close" and "msync" not in call[0]]
     held = Held(mount.path)
     dying, ending = start(mount.path, waiting), start(mount.path, CALLS)
     pids = demo.pids(mount=False)

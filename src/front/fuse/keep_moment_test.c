@@ -521,18 +521,35 @@ static void servers_return(void **state)
     world_end();
 }
 
-static void writeback_waits_anew(void **state)
+static const uint8_t stored_page[4096] = "stored";
+
+static void begin_writeback(void)
 {
-    static const uint8_t page[4096] = "stored";
     const struct fuse_write_in in = {
-        .fh = start_without_servers(), .size = sizeof page, .write_flags = FUSE_WRITE_CACHE};
-    assert_false(call(FUSE_WRITE, PART(in), PART(page), TIMEOUT_NS - NS_PER_S));
+        .fh = start_without_servers(), .size = sizeof stored_page, .write_flags = FUSE_WRITE_CACHE};
+    assert_false(call(FUSE_WRITE, PART(in), PART(stored_page), 0));
+}
+
+static void writeback_time_counts_on(void **state)
+{
+    begin_writeback();
+    fails_in_time(25 * NS_PER_S);
+    world_end();
+}
+
+/* The time in which the daemon was stopped costs no bytes. */
+static void writeback_needs_silence(void **state)
+{
+    begin_writeback();
+    assert_false(is_answered_within(10 * NS_PER_S));
+    sim_pause(fake.client_node, true);
+    sim_run_for(fake.sim, 2 * TIMEOUT_NS);
     replace();
-    assert_false(is_answered_within(TIMEOUT_NS - 10 * NS_PER_S));
+    assert_false(is_answered_within(TIMEOUT_NS - 5 * NS_PER_S));
     servers_pause(false);
     assert_int_equal(await(), 0);
     sim_run_for(fake.sim, NS_PER_S);
-    assert_memory_equal(fake.data[program->ino], page, sizeof page);
+    assert_memory_equal(fake.data[program->ino], stored_page, sizeof stored_page);
     world_end();
 }
 
@@ -574,7 +591,8 @@ int main(void)
         cmocka_unit_test(time_counts_for_follower),
         cmocka_unit_test(stopped_daemon),
         cmocka_unit_test(servers_return),
-        cmocka_unit_test(writeback_waits_anew),
+        cmocka_unit_test(writeback_time_counts_on),
+        cmocka_unit_test(writeback_needs_silence),
         cmocka_unit_test(lock_wait_is_no_silence),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -25,8 +25,7 @@
  *     all parts of an asynchronous write at once, and only some of them have to wait for /proc.
  * W6. The kernel has only FUSE_BACKGROUND_MAX reads of pages, writebacks and RELEASEs under way.
  *     Others wait there, and we do not know since when. If all these places were taken and no
- *     server answers, the next reads and RELEASEs have waited with the vain ones. Writebacks wait
- *     anew, because their bytes would be lost.
+ *     server answers, the next ones have waited with the vain ones.
  *
  * Limits. Tables of fixed size: who is displaced waits anew. Signals of programs that the mount's
  * process cannot see (another world of process numbers) are looked at as harmless ones.
@@ -95,7 +94,7 @@ static uint64_t first_ns(const struct fuse_request *request)
     const uint64_t from_ns = request->begun_ns;
     const uint64_t own_ns = MIN(since_ns(row_of(waits->threads, thread), thread, from_ns),
                                 since_ns(row_of(waits->inodes, inode), inode, from_ns));
-    if (fuse_may_be_background(request) && request->head.opcode != FUSE_WRITE &&
+    if (fuse_may_be_background(request) &&
         (client_is_silent(client) || !map_client_view(client_map(client)))) /* W6 */
         return MIN(own_ns, since_ns(&waits->background, KERNEL, from_ns));
     return own_ns;

@@ -18,9 +18,9 @@
  *     silence begins anew after a time in which no daemon has asked.
  * S3. Each daemon has CONNECT_NS to get a map. That is less than a short life (cmd/keeper.c), so
  *     daemons that die one after the other cannot keep a call for ever.
- * S4. A writeback has io_timeout from each daemon's start, because its bytes would be lost. So has
- *     a RELEASE, for which no program waits.
- * S5. A wait for a lock counts only from the start of the silence.
+ * S4. A RELEASE has io_timeout from each daemon's start. No program waits for it.
+ * S5. A wait for a lock counts only from the start of the silence. So does a writeback: its bytes
+ *     are lost only where one daemon would have lost them, too.
  * S6. A request is young if it has most of its time left. It just keeps that time, and is not held
  *     back. So new requests do not overtake it in a replacement under load.
  * S7. df and walks through the root get the last answers after a second (client/op_lookup.c). That
@@ -100,10 +100,15 @@ void fuse_silence_resume(struct fuse_front *front)
 static bool waits_anew(const struct fuse_request *request)
 {
     const uint32_t opcode = request->head.opcode;
+    return opcode == FUSE_RELEASE || opcode == FUSE_RELEASEDIR || fuse_is_of_df(request);
+}
+
+static bool is_writeback(const struct fuse_request *request)
+{
     struct reader args = request->args;
     struct fuse_write_in in;
-    if (opcode != FUSE_WRITE)
-        return opcode == FUSE_RELEASE || opcode == FUSE_RELEASEDIR || fuse_is_of_df(request);
+    if (request->head.opcode != FUSE_WRITE)
+        return false;
     reader_copy(&args, &in, sizeof in);
     return reader_ok(&args) && (in.write_flags & FUSE_WRITE_CACHE);
 }
@@ -124,13 +129,14 @@ uint64_t fuse_silence_await(struct fuse_request *request)
     struct map_client *map = client_map(front->client);
     const uint64_t timeout_ns = client_options_of(front->client)->io_timeout_ns;
     const bool locks = fuse_row(request->head.opcode)->kind == FUSE_WAITS;
+    const uint64_t proof_ns =
+        locks || is_writeback(request) ? timeout_ns : MIN(REACH_NS, timeout_ns); /* S5, S2 */
     if (waits_anew(request))
         return front->resumed_ns;
     if (!locks && front->resumed_ns < request->since_ns + timeout_ns / YOUNG_PARTS)
         return request->since_ns; /* S6 */
     while (!map_client_view(map) && !request->patience.dropped) {
         const uint64_t silent_ns = silence_note(front, true), now_ns = env_now_ns();
-        const uint64_t proof_ns = locks ? timeout_ns : MIN(REACH_NS, timeout_ns); /* S5, S2 */
         const uint64_t over_ns = MAX(request->since_ns + timeout_ns, silent_ns + proof_ns);
         const uint64_t end_ns = MAX(over_ns, front->resumed_ns + CONNECT_NS); /* S3 */
         if (now_ns >= end_ns)
