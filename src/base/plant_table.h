@@ -306,6 +306,8 @@ X(META_DELEGATED_LOCKED, "delegation", 8, "another group locks rows of a delegat
 X(META_STEP_BLIND, "delegation", 8, "a late step removes a file that another mount has made")
 X(CLIENT_STEPS_UNSENT, "delegation", 8, "a directory is given back before its steps are sent")
 X(CLIENT_STEP_LOSS_UNTOLD, "delegation", 8, "fsync does not tell of a step that was refused")
+X(CLIENT_TOLD_UNINHERITED, "delegation", 8, "the next process forgets what its kernel keeps")
+X(CLIENT_TOLD_OVERRUN, "delegation", 8, "the next process trusts a ring that was too short")
 X(CLIENT_STEPS_TWICE, "delegation", 8, "the next process sends steps again that have happened")
 X(CLIENT_OPEN_UNTOLD, "delegation", 8, "a directory is given back before its open files are told")
 X(CLIENT_HEIR_UNTOLD, "delegation", 2, "the next process removes a file that the image has opened")

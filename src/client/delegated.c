@@ -32,8 +32,9 @@
  * V6. A step makes a directory in the group of its parent. To spread the load, the server makes
  *     some: each that comes while there is credit. Steps and time earn credit.
  * V7. Steps lie in memory that outlives the process; the image does not. The next process sends the
- *     steps before anything else goes to their group. It gives all directories back when the kernel
- *     has forgotten what it was told.
+ *     steps before anything else goes to their group. Then it gives all directories back. A ring
+ *     in that memory names the inodes that the kernel may still keep, and these become leases. If
+ *     the ring was too short, it first waits until the kernel has forgotten those that it lacks.
  * V8. A directory is asked for only if no change of ours is under way in it, and a file enters the
  *     image on the same condition.
  * V9. V5 outlasts the process. The next one registers such files before it gives their directories

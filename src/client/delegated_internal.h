@@ -83,9 +83,9 @@ struct delegated_group {
     struct wire_numbers numbers[2]; /* the range in use, and the next one */
     uint64_t confirmed_ns;          /* G3 of meta/delegation.c */
     uint64_t renewals;              /* that have been answered */
-    uint64_t not_before_ns;         /* nothing is given back before that (V7) */
     uint32_t takers;                /* directories that are on their way */
     bool renews;                    /* somebody wants a confirmation */
+    bool is_inherited;              /* an earlier process may have had directories here (V7) */
     bool ends_all;
     bool fenced; /* that is why */
     bool gives;  /* there is a fiber for that */
@@ -175,6 +175,8 @@ may_yield bool delegation_renew(struct delegated_group *group, uint64_t deadline
 uint32_t delegation_wants(const struct delegated_group *group);
 /* Learn what the tail of an answer begins with, and take that from the tail. */
 void delegation_learn(struct delegated_group *group, struct meta_call *meta);
+/* An adapter gets an answer about the inode, and may keep it. */
+void delegation_tell(struct image_inode *inode);
 void delegation_use(struct image_dir *dir);
 /* Stop answering for the directory. It is freed later, by another fiber. */
 void delegation_give_up(struct image_dir *dir);

@@ -43,7 +43,8 @@ static void reply_attr(struct verb *verb, struct image_inode *inode)
                        (verb->req->name_bytes > 0 ? ATTR_NAME_LEASED : 0);
     rep->attr_valid = 1;
     rep->project = inode->home->project;
-    inode->told_ns = inode->home->used_ns = env_now_ns();
+    delegation_tell(inode);
+    inode->home->used_ns = inode->told_ns;
     if (inode->home != verb->dir)
         delegation_use(inode->home);
 }
@@ -81,7 +82,7 @@ static void touch_dir(struct verb *verb, struct image_dir *dir, int subdirs)
     dir->inode.attr.nlink += (uint32_t)subdirs;
     dir->inode.attr.mtime = verb->step.now;
     touch(verb, &dir->inode);
-    dir->inode.told_ns = env_now_ns();
+    delegation_tell(&dir->inode);
     if (dir != verb->dir)
         return;
     verb->meta->rep.dir_attr = dir->inode.attr;
@@ -126,7 +127,7 @@ static int lookup(struct verb *verb)
     if (!verb->name)
         return -ENOENT;
     struct image_inode *inode = image_ours(verb->all, verb->name->ino);
-    verb->inode->told_ns = env_now_ns();
+    delegation_tell(verb->inode);
     if (inode && inode->home->group == verb->group)
         reply_attr(verb, inode);
     else

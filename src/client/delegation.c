@@ -26,6 +26,33 @@ enum {
 #define BUSY_NS (400 * NS_PER_MS) /* then we say that it takes longer */
 #define EVER_NS (365 * 86400 * NS_PER_S)
 
+/* ---- what adapters were told (V7) ------------------------------------------------------------ */
+
+#define TICK_NS (100 * NS_PER_MS) /* an inode gets one row of the ring in that time */
+
+static uint32_t tick_of(uint64_t ns)
+{
+    return (uint32_t)(ns / TICK_NS) + 1;
+}
+
+static uint64_t forgotten_ns(const struct kept_told *told)
+{
+    return told->tick * TICK_NS + IDLE_NS;
+}
+
+void delegation_tell(struct image_inode *inode)
+{
+    const struct delegated_group *group = inode->home->group;
+    struct kept_steps *kept = group->client->delegated->kept;
+    const uint64_t last_ns = inode->told_ns;
+    inode->told_ns = env_now_ns();
+    if (last_ns != 0 && tick_of(last_ns) == tick_of(inode->told_ns))
+        return;
+    kept->told[kept->told_count % KEPT_TOLD] =
+        (struct kept_told){inode->attr.ino, tick_of(inode->told_ns), group->id};
+    __atomic_store_n(&kept->told_count, kept->told_count + 1, __ATOMIC_RELEASE);
+}
+
 /* ---- giving back ----------------------------------------------------------------------------- */
 
 static may_yield void giver_fiber(void *arg);
@@ -178,18 +205,33 @@ static may_yield void give_back(struct giving *giving)
     mem_free(told.all);
 }
 
+/* V7. The rows that the ring has lost are not newer than its oldest one. The last process may have
+ * died while it wrote over that one, which can only make it newer. */
+static may_yield void add_inherited(struct giving *giving)
+{
+    const struct kept_steps *kept = giving->group->client->delegated->kept;
+    const uint64_t count = kept->told_count, first = count - MIN(count, (uint64_t)KEPT_TOLD);
+    if (count >= KEPT_TOLD && !PLANT(CLIENT_TOLD_OVERRUN))
+        fiber_sleep_until(forgotten_ns(&kept->told[first % KEPT_TOLD]));
+    for (uint64_t i = first; i < count && !PLANT(CLIENT_TOLD_UNINHERITED); i++) {
+        const struct kept_told *told = &kept->told[i % KEPT_TOLD];
+        if (told->group == giving->group->id && env_now_ns() < forgotten_ns(told))
+            add_ino(giving, told->ino, true);
+    }
+}
+
 /* The server may know of directories that we do not know of. */
 static may_yield void give_all_back(struct giving *giving)
 {
     struct delegated_group *group = giving->group;
     struct delegated *all = group->client->delegated;
     (void)steps_send(group, group->taken, 0); /* it has no deadline */
-    if (env_now_ns() < group->not_before_ns)
-        fiber_sleep_until(group->not_before_ns);                  /* V7 */
+    if (group->is_inherited)
+        add_inherited(giving);
     (void)client_files_hand_over(group->client, group->id, 0, 0); /* V9 */
     tell(giving, DELEGATION_ENDS_ALL);
     all->fenced_groups -= group->fenced;
-    group->ends_all = group->fenced = false;
+    group->ends_all = group->fenced = group->is_inherited = false;
 }
 
 static may_yield void giver_fiber(void *arg)
@@ -446,7 +488,7 @@ void delegation_init(struct client *client)
         if (all->kept->groups[id] == 0)
             continue;
         struct delegated_group *group = delegated_group_take(client, id, all->kept->groups[id]);
-        group->not_before_ns = env_now_ns() + IDLE_NS; /* V7 */
+        group->is_inherited = true;
         delegation_end_all(group);
     }
     if (client->options.kept && client->options.kept->life > 1)

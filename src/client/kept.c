@@ -593,6 +593,7 @@ void kept_inherit(struct client_kept *kept)
     kept->df = (struct kept_df){0};
     for (uint32_t i = 0; kept->mtime_any && i < KEPT_MTIMES; i++)
         kept->mtimes[i].at_ns = 0;
+    kept->steps.told_count = 0; /* another kernel, and perhaps another clock */
 }
 
 void client_kept_begin(struct client *client)

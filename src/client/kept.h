@@ -130,6 +130,13 @@ struct kept_batch {
 };
 enum { KEPT_BATCHES = 32 };
 enum { KEPT_REFUSED = 4 * KEPT_BATCHES * BATCH_STEPS_MAX }; /* more than one fence can lose */
+/* An adapter was given an answer about an inode of a delegation (delegation.c). */
+struct kept_told {
+    uint64_t ino;
+    uint32_t tick; /* when; 0: never */
+    uint32_t group;
+};
+enum { KEPT_TOLD = 1 << 16 };
 struct kept_steps {
     uint64_t count;                      /* of steps, ever */
     uint64_t groups[MAP_GROUPS_MAX + 1]; /* an inode of each in which we may have directories */
@@ -137,6 +144,8 @@ struct kept_steps {
     uint64_t refusals; /* ever */
     uint64_t
         refused[KEPT_REFUSED]; /* a ring of inodes whose next fsync tells of a lost step; or 0 */
+    uint64_t told_count;       /* ever */
+    struct kept_told told[KEPT_TOLD]; /* a ring */
 };
 
 /* A lost write of which an open file has not told yet (loss.c). */

@@ -223,6 +223,35 @@ static void scenes_of_deaths(struct run *run, struct mount *holder, struct mount
     sim_run_for(run->cluster.sim, 20 * NS_PER_S);
 }
 
+/* As if the mount had told of a ring full of other inodes. */
+static void overrun_ring(struct mount *mount)
+{
+    struct kept_steps *kept = &mount->kept->steps;
+    const uint32_t tick = kept->told[(kept->told_count - 1) % KEPT_TOLD].tick;
+    for (uint32_t i = 0; i < KEPT_TOLD; i++)
+        kept->told[i] = (struct kept_told){.ino = CFS_ROOT_INO, .tick = tick, .group = UINT32_MAX};
+    kept->told_count += KEPT_TOLD;
+}
+
+/* The process dies, and its kernel keeps a name and attributes. Others need not wait for that. */
+static void scenes_of_a_kernel(struct run *run, struct mount *holder, struct mount *other)
+{
+    for (uint32_t overruns = 0; overruns < 2 && !run->failed; overruns++) {
+        next_stage(run);
+        act(holder, MAKES, 0, 0);
+        act(holder, SYNCS, 0, 0);
+        act(holder, STATS, 0, 0644);
+        if (overruns)
+            overrun_ring(holder);
+        replace_process(holder);
+        await(holder);
+        act_begins(other, CHMODS, 0);
+        CHECK(overruns || ends_within(other, 300 * NS_PER_MS) ? 0 : -ERR_TIMED_OUT);
+        act_ends(other, 0);
+        act(holder, STATS, 0, 0600);
+    }
+}
+
 /* The last of the open files is the only one with its name. */
 static void opener_fiber(void *arg)
 {
@@ -580,6 +609,7 @@ static bool run_seed(uint64_t seed, bool asked)
     scenes_of_old_answers(run, &run->mounts[0]);
     scene_of_a_late_return(run, &run->mounts[0], &run->mounts[1]);
     scenes_of_deaths(run, &run->mounts[0], &run->mounts[1]);
+    scenes_of_a_kernel(run, &run->mounts[0], &run->mounts[1]);
     scene_of_a_fence(run, &run->mounts[0], &run->mounts[1]);
     scene_of_a_second_step(run, &run->mounts[0], &run->mounts[1]);
     scene_of_a_fenced_writer(run, &run->mounts[0], &run->mounts[1]);

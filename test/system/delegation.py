@@ -6,6 +6,7 @@ import random
 import signal
 import subprocess
 import threading
+import time
 
 import cluster
 from cluster import Cluster, as_user, check, run, start_ticks, wait_for
@@ -116,6 +117,24 @@ def killed(demo, other, source):
     print(f"{len(kills)} processes killed in {copies} copies")
 
 
+def kernel_outlives(demo, other):
+    """The kernel keeps names and attributes when its process dies. Others change them at once."""
+    here, there = f"{demo.mnt}/kept", f"{other}/kept"
+    os.mkdir(here)
+    for i in range(200):
+        os.mknod(f"{here}/{i}", 0o600)
+        os.stat(f"{here}/{i}")
+    pid = demo.mount_pid()
+    os.kill(pid, signal.SIGKILL)
+    began = time.monotonic()
+    os.chmod(f"{there}/199", 0o400)
+    os.unlink(f"{there}/198")
+    print(f"another mount made two changes within {time.monotonic() - began:.2f} s after a kill")
+    check(os.stat(f"{here}/199").st_mode & 0o777 == 0o400, "the kernel has the new mode")
+    check(not os.path.exists(f"{here}/198"), "the kernel has forgotten the name")
+    wait_for(lambda: start_ticks(pid) is None, 30, "the mount's process to end")
+
+
 def test():
     demo = Cluster(size="4G")
     source = f"{demo.scratch}/source"
@@ -125,6 +144,7 @@ def test():
         beside_a_reader(demo, other)
         if os.geteuid() == 0:
             another_user(demo)
+        kernel_outlives(demo, other)
         killed(demo, other, source)
     with demo.second_mount() as other:
         subprocess.run(["cp", "-r", f"{source}/d1", f"{other}/last"], check=True)
