@@ -26,7 +26,6 @@
 #include "env/gather.h"
 
 enum {
-    CLIENT_CHECKSUM_TRIES = 2, /* reads of a block that fails its checksum */
     CLIENT_SYMLINKS_MAX = 40,
     CLIENT_LOOKUP_TRIES = 4, /* of a name that is being replaced */
     CLIENT_DIR_ATTRS = 256,  /* and states that adapters got: */
@@ -100,6 +99,7 @@ struct client {
     int64_t clock_ns;            /* how much servers' clocks are ahead of ours */
     client_forget_fn forget;
     client_latched_fn latched;
+    client_closes_fn closes;
     void *forget_context;
     struct wire_statfs statfs;
     bool statfs_valid;
@@ -286,7 +286,7 @@ may_yield must_check int client_file_confirm(struct client_file *file,
                                              const struct client_cred *cred,
                                              const struct meta_call *answer);
 /* With runs: does a program of this client run the file? Else: has one opened it for writing?
- * It waits for opens that are under way, and 0.2 s for a close before it returns true. */
+ * It waits for opens that are under way, and for closes that the adapter has not heard of. */
 may_yield bool client_is_in_use(struct client *client, uint64_t ino, bool runs);
 /* Register the files that the image has opened and no longer answers for: those of an inode, or
  * with ino 0 of the group. False: the caller's patience has ended. */

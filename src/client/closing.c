@@ -6,70 +6,52 @@
  * the lock.
  *
  * Way. Before a refusal stands, the server asks the holder's client. So it does before F_GETLK
- * reports a lock. Linux tells of each close at once (FLUSH), and of the last one later (RELEASE).
- * If a FLUSH has just come, that client waits a moment for the RELEASE. If the lock then goes, the
- * caller tries again.
+ * reports a lock. That client waits until its adapter has heard of all closes that have happened
+ * (front/fuse/releases.c). If the lock then goes, the caller tries again.
  *
  *     LOCK: -EAGAIN --> LOCK_CHASE --> primary --LOCK_CALL_CLOSED--> holder: it has gone --> LOCK
  *
- * Limits. A refusal takes two more round trips. It takes TURNS * TURN_NS for CLOSED_NS after the
- * holder has closed another descriptor of the same open file, and LOCK_CLOSED_NS if his mount is
- * silent. A call waits up to ENDING_NS for a lock that is being given back. If the file's last use
- * was a mapping, no close tells of it. Nor do we see a RELEASE that waits behind slow reads. */
+ * Limits. A refusal takes two more round trips, and LOCK_CLOSED_NS if the holder's mount is silent.
+ * A call waits up to ENDING_NS for a lock that is being given back. A close that slow reads hold
+ * back for HEAR_NS does not count. */
 #include "client/client_internal.h"
 
 #include <string.h>
 
-#include "base/hash.h"
 #include "base/plant.h"
 
-enum { TURNS = 8 }; /* sleeps are counted: a deadline could pass while the process gets no CPU */
 /* If so many more files are closed than opened, the kernel has yet more to tell. */
-enum { BACKLOG = 32, BACKLOG_TURNS = 3 };
-#define TURN_NS   (5 * NS_PER_MS)
-#define CLOSED_NS NS_PER_S
+enum { BACKLOG = 32 };
+#define HEAR_NS   (100 * NS_PER_MS)
 #define ENDING_NS (10 * NS_PER_S) /* a holder may have much to send before he unlocks */
 
-void client_locks_may_end(const struct client_file *file)
+void client_on_closes(struct client *client, client_closes_fn fn)
 {
-    const uint64_t ino = file->inode->ino;
-    struct htable_node *node = htable_first(&file->client->locks.lockers, hash_u64(ino));
-    for (; node; node = htable_next(node)) {
-        struct client_locker *locker = container_of(node, struct client_locker, node);
-        if (locker->ino == ino && locker->row->open_id == file->open_id)
-            locker->closed_ns = env_now_ns();
-    }
+    client->closes = fn;
 }
 
-/* A process that ends closes all its files before the first of them is released, which can take
- * seconds. So if many are open, an old close is given some turns to show a backlog. */
-static bool may_be_released(const struct client_locker *locker, uint32_t turns)
+/* NULL: the owner has no lock. Good until the next yield. */
+static struct client_locker *holder_of(struct client *client, const struct wire_lock_call_req *req)
 {
-    return locker->closed_ns != 0 &&
-           (env_now_ns() < locker->closed_ns + CLOSED_NS ||
-            (turns < BACKLOG_TURNS && locker->client->stats.open_files >= BACKLOG));
+    struct client_locker *locker =
+        locker_find(client, req->ino, req->owner, req->flags & LOCK_CALL_FLOCK);
+    return locker && (locker->row->ending || locker_held(locker)->count > 0) ? locker : NULL;
 }
 
 int client_serve_closed(struct client *client, const struct wire_lock_call_req *req)
 {
     const uint32_t files = client->stats.open_files;
-    for (uint32_t turns = 0;; turns++) {
-        struct client_locker *locker =
-            locker_find(client, req->ino, req->owner, req->flags & LOCK_CALL_FLOCK);
-        if (!locker || (!locker->row->ending && locker_held(locker)->count == 0))
-            return -ENOENT;
-        const bool has_backlog = client->stats.open_files + BACKLOG <= files;
-        if (has_backlog)
-            locker->closed_ns = env_now_ns();
-        if (turns == TURNS)
-            return locker->row->ending || has_backlog ? -EAGAIN : 0;
-        if (!locker->row->ending && !may_be_released(locker, turns))
-            return 0;
-        const uint64_t until_ns = env_now_ns() + TURN_NS;
-        while (locker_find(client, req->ino, req->owner, req->flags & LOCK_CALL_FLOCK) &&
-               waitq_wait(&client->locks.ended, until_ns) == 0)
-            continue;
-    }
+    const uint64_t until_ns = env_now_ns() + HEAR_NS;
+    const struct client_locker *locker;
+    if (client->closes && holder_of(client, req))
+        client->closes(client->forget_context, req->ino, until_ns);
+    while ((locker = holder_of(client, req)) && locker->row->ending && env_now_ns() < until_ns)
+        (void)waitq_wait(&client->locks.ended, until_ns);
+    if (!locker)
+        return -ENOENT;
+    const bool has_backlog =
+        env_now_ns() >= until_ns && client->stats.open_files + BACKLOG <= files;
+    return locker->row->ending || has_backlog ? -EAGAIN : 0;
 }
 
 static may_yield uint32_t ask_holders(struct client *client, const struct wire_meta_req *refused)

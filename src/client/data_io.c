@@ -7,6 +7,8 @@
 #include "base/log.h"
 #include "pack/bundle.h"
 
+enum { CHECKSUM_TRIES = 2 }; /* reads of a block that fails its checksum */
+
 #define WISH_NS   NS_PER_S       /* after that, servers may have time again */
 #define SOURCE_NS (8 * NS_PER_S) /* longer than a failover */
 
@@ -63,8 +65,8 @@ int client_read_piece(struct client_inode *inode, const struct split_piece *piec
         .cap = inode->reads,
     };
     int result = -ERR_CORRUPT_DATA;
-    for (uint32_t tries = 0; result == CLIENT_READ_MISLED ||
-                             (result == -ERR_CORRUPT_DATA && tries < CLIENT_CHECKSUM_TRIES);
+    for (uint32_t tries = 0;
+         result == CLIENT_READ_MISLED || (result == -ERR_CORRUPT_DATA && tries < CHECKSUM_TRIES);
          tries += result != CLIENT_READ_MISLED) {
         struct map_ask call = {
             .type = RPC_OBJ_READ,
@@ -142,7 +144,7 @@ static may_yield int send_change(struct client_inode *inode, struct map_ask *cal
             result = call->forgotten ? client_call_forgotten(call) : held_again(inode, false);
         else if (result == -ERR_TRUNCATED && call->type == RPC_OBJ_COPY)
             result = renew_source(client, call, req);
-        else if (result == -ERR_CORRUPT_DATA && ++damaged < CLIENT_CHECKSUM_TRIES)
+        else if (result == -ERR_CORRUPT_DATA && ++damaged < CHECKSUM_TRIES)
             result = 0;
         if (result < 0)
             return result;

@@ -22,8 +22,9 @@
 
 enum { TELLERS_MAX = 256, GROUP_TELLERS_MAX = 4 };
 /* client_is_in_use counts its sleeps. A deadline could pass while the process gets no CPU. */
-enum { CLOSE_TURNS = 40 };
-#define CLOSE_TURN_NS (5 * NS_PER_MS)
+enum { OPEN_TURNS = 40 };
+#define OPEN_TURN_NS (5 * NS_PER_MS)
+#define HEAR_NS      (META_LEASE_NS / 2) /* of closes; the server waits for a whole lease */
 
 struct teller {
     struct client *client;
@@ -289,16 +290,22 @@ int client_open(struct client *client, const struct client_cred *cred, uint64_t 
  * runs. Nobody knows the inode of a CREATE that is under way, so that is not waited for. */
 bool client_is_in_use(struct client *client, uint64_t ino, bool runs)
 {
-    uint32_t close_turns = CLOSE_TURNS, open_turns = runs ? 2 * CLOSE_TURNS : CLOSE_TURNS;
+    uint32_t turns = runs ? 2 * OPEN_TURNS : OPEN_TURNS;
+    bool has_heard = !client->closes;
     const struct client_inode *inode;
     while ((inode = client_inode_find(client, ino)) != NULL) {
         const bool is_open = runs ? inode->running_files : inode->writing_files;
         const bool opens = runs ? inode->opens_to_run : inode->opens_to_write;
-        if (is_open && close_turns-- == 0)
+        if (is_open && has_heard)
             return true;
-        if (!is_open && (!opens || open_turns-- == 0))
+        if (is_open) {
+            client->closes(client->forget_context, ino, env_now_ns() + HEAR_NS);
+            has_heard = true;
+        } else if (opens && turns-- > 0) {
+            fiber_sleep(OPEN_TURN_NS);
+        } else {
             break;
-        fiber_sleep(CLOSE_TURN_NS);
+        }
     }
     client->denied_ns[hash_u64(ino) % CLIENT_RECALLS] = env_now_ns();
     return false;

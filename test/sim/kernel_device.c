@@ -193,6 +193,11 @@ static int64_t device_read(struct fuse_device *base, void *data, size_t bytes)
     return message->bytes;
 }
 
+static bool device_is_empty(struct fuse_device *base)
+{
+    return list_empty(&container_of(base, struct kernel_device, base)->unread);
+}
+
 static int64_t take_answer(struct kernel_device *device, const struct fuse_out_header *head,
                            const struct iovec *parts, int count)
 {
@@ -341,6 +346,7 @@ void kernel_device_init(struct kernel_device *device, struct sim_node *programs,
                                               .notify = device_notify,
                                               .store = device_store,
                                               .gone = device_gone,
+                                              .is_empty = device_is_empty,
                                               .renames = device_renames,
                                               .changes_name = device_renames,
                                               .has_lock = device_has_lock,

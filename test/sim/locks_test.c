@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <sys/stat.h>
 
+#include "client/client_adapter.h"
 #include "client/client_lock.h"
 #include "base/assert.h"
 #include "cluster_fsck.h"
@@ -185,29 +186,29 @@ static bool released_late(struct run *run)
            run->answer == -EAGAIN && on(run, 0, close_fiber);
 }
 
-static void release_soon_fiber(void *arg)
+/* A kernel tells of a last close some time after it. */
+static may_yield void hear_of_close(void *context, uint64_t ino, uint64_t deadline_ns)
 {
-    struct run *run = arg;
+    struct run *run = context;
     fiber_sleep(10 * NS_PER_MS);
+    client_on_closes(run->mounts[0], NULL);
     CHECK(client_release(run->second));
 }
 
-/* As a kernel tells of a close: at once, and later that it was the last one, if it was. */
 static void closes_fiber(void *arg)
 {
     struct run *run = arg;
     const struct client_lock lock = lock_of(2, RANGE_EXCLUSIVE);
     CHECK(client_open(run->mounts[0], &root, run->ino, &run->second));
     CHECK(client_lock(run->second, &lock, NULL));
-    client_locks_may_end(run->second);
     run->done = true;
 }
 
 static void closes_last_fiber(void *arg)
 {
     struct run *run = arg;
-    client_locks_may_end(run->second);
-    fiber_spawn("release", release_soon_fiber, run);
+    client_on_forget(run->mounts[0], NULL, run);
+    client_on_closes(run->mounts[0], hear_of_close);
     run->done = true;
 }
 

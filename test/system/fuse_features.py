@@ -212,6 +212,21 @@ def death(demo, mount):
         check(file.read() == data, "what was written before the death")
 
 
+def closes_count(here, there, rounds=1000):
+    """A lock ends with the last use of its file. That is a mapping here."""
+    with open(f"{here}/closes", "wb") as file:
+        file.write(b"x")
+    with open(f"{there}/closes", "rb") as asker:
+        for number in range(rounds):
+            with open(f"{here}/closes", "rb") as holder:
+                fcntl.flock(holder, fcntl.LOCK_EX)
+                memory = mmap.mmap(holder.fileno(), 1, prot=mmap.PROT_READ)
+            memory.close()
+            error = cluster.error_of(lambda: fcntl.flock(asker, fcntl.LOCK_EX | fcntl.LOCK_NB))
+            check(error == 0, f"the lock is refused after its end, in round {number}")
+            fcntl.flock(asker, fcntl.LOCK_UN)
+
+
 def queues(demo):
     with demo.second_mount() as path:  # who does not ask for it is as before
         mount = Mount(path)
@@ -233,6 +248,8 @@ def queues(demo):
         count = reads_per_request(mount)
         check(count < 0.2, f"{count} reads of the device for a request")
         lock_waiters(mount)
+        closes_count(path, demo.mnt)
+        closes_count(demo.mnt, path)
         before, began = cpu_ns(mount.pid), time.monotonic_ns()
         time.sleep(0.5)
         check(cpu_ns(mount.pid) - before < (time.monotonic_ns() - began) / 5, "an idle mount polls")

@@ -67,6 +67,8 @@ struct fuse_device {
                                fuse_sized_fn sized, void *context);
     /* Is the mount over? */
     may_yield bool (*gone)(struct fuse_device *device);
+    /* Have all requests been read that the kernel had for us at the call? May be NULL: yes. */
+    may_yield bool (*is_empty)(struct fuse_device *device);
     /* Is the calling thread at a rename? True also if nobody knows. May be NULL: nobody does. */
     may_yield bool (*renames)(const struct fuse_request *request);
     /* Is it surely at one with RENAME_NOREPLACE? May be NULL: nobody knows. */

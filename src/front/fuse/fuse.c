@@ -63,6 +63,7 @@
 #include "env/linux.h"
 #include "front/fuse/aside.h"
 #include "front/fuse/queues.h"
+#include "front/fuse/releases.h"
 #include "front/fuse/share.h"
 #include "front/fuse/silence.h"
 
@@ -93,13 +94,14 @@ static struct fuse_request *request_find(struct fuse_front *front, uint64_t uniq
 static void request_free(struct fuse_request *request)
 {
     struct fuse_front *front = request->front;
-    front->background -= fuse_may_be_background(request);
+    front->background_count -= !list_empty(&request->background);
     fuse_keep_answered(request->buf);
     client_work_let(request->written);
     list_remove(&request->link);
     list_remove(&request->waiting);
     list_remove(&request->interrupted);
     list_remove(&request->outrun);
+    list_remove(&request->background);
     buf_put(request->buf);
     mem_free(request);
     waitq_wake_all(&front->idle);
@@ -324,8 +326,12 @@ static void request_begin(struct fuse_front *front, struct buf *own, bool again)
     list_init(&request->waiting);
     list_init(&request->interrupted);
     list_init(&request->outrun);
+    list_init(&request->background);
     list_push_back(place_of(front, request->head.unique), &request->link);
-    front->background += fuse_may_be_background(request);
+    if (fuse_may_be_background(request)) {
+        list_push_back(&front->backgrounds, &request->background);
+        front->background_count++;
+    }
     client_patience_init(&request->patience);
     fuse_silence_watch(front);
     if (row->interrupted)
@@ -510,6 +516,7 @@ void fuse_front_init(struct fuse_front *front, struct client *client,
     fuse_through_init(&front->through);
     list_init(&front->interrupted);
     list_init(&front->outrun);
+    list_init(&front->backgrounds);
     for (uint32_t i = 0; i < FUSE_PLACES; i++)
         list_init(&front->places[i]);
     for (uint32_t i = 0; i < FUSE_WAITED; i++)
@@ -525,6 +532,7 @@ void fuse_channel_start(struct fuse_front *front, struct fuse_device *device)
     if (front->readers == 0) {
         client_on_forget(front->client, fuse_serve_forget, front);
         client_on_latched(front->client, fuse_latch_recalled);
+        client_on_closes(front->client, fuse_releases_await);
     }
     front->readers++;
     fiber_spawn("fuse-reader", reader_fiber, channel);
@@ -540,6 +548,13 @@ static may_yield int64_t device_read(struct fuse_device *device, void *data, siz
 static may_yield void device_await(struct fuse_device *device)
 {
     (void)linux_fd_poll(device->fd, POLLIN, 0); /* the next read meets the same error */
+}
+
+/* All channels read from one list of the kernel. */
+static bool device_is_empty(struct fuse_device *device)
+{
+    struct pollfd readable = {.fd = device->fd, .events = POLLIN};
+    return poll(&readable, 1, 0) == 0;
 }
 
 static may_yield int64_t device_writev(struct fuse_device *device, const struct iovec *parts,
@@ -581,6 +596,7 @@ static struct fuse_device *device_new(struct fuse_front *front, int fd, uint32_t
         .notify = device_notify,
         .store = device_store,
         .gone = device_gone,
+        .is_empty = device_is_empty,
         .renames = fuse_thread_renames,
         .replaces_none = fuse_thread_replaces_none,
         .has_lock = fuse_thread_has_lock,

@@ -114,8 +114,9 @@ struct fuse_front {
     struct fiber_mutex append_turns[FUSE_WAITED]; /* by inode */
     struct fuse_waits *waits;                     /* in the kept memory */
     struct timer silence_watch;                   /* silence.c */
-    uint64_t resumed_ns;                 /* when this daemon took over; 0: it is the first */
-    uint32_t background;                 /* requests that may be of that kind */
+    uint64_t resumed_ns;     /* when this daemon took over; 0: it is the first */
+    struct list backgrounds; /* requests that may be of that kind, oldest first */
+    uint32_t background_count;
     uint32_t lock_waits;                 /* requests that may wait for locks, */
     uint32_t lock_waits_of[FUSE_WAITED]; /* and those of each user, by a hash */
     struct fuse_inodes inodes;           /* that the kernel has, */
@@ -168,6 +169,7 @@ struct fuse_request {
     struct list waiting;     /* in front->waiting, or in none */
     struct list interrupted; /* in front->interrupted, or in none */
     struct list outrun;      /* in front->outrun, or in none */
+    struct list background;  /* in front->backgrounds, or in none */
     struct fuse_front *front;
     struct fuse_device *device;
     struct buf *buf;

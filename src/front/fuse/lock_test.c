@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 /* Goal: programs that wait for locks hold nobody up, and end at once when they are interrupted;
  * close(2) costs no request where nothing is locked. Calls end in time if servers are silent.
+ * A close counts before the kernel has told of it.
  * Method: a device that hands over what the test puts into a queue, with a client on fake servers
  * behind it, where another client may have locked everything. */
 #include <setjmp.h>
@@ -14,6 +15,7 @@
 #include "base/mem.h"
 #include "client/client_test_util.h"
 #include "front/fuse/keep.h"
+#include "front/fuse/releases.h"
 
 enum { WAITING = FUSE_SERVING_MAX + 100, REQUESTS = 2 * KEEP_REQUESTS };
 
@@ -27,9 +29,12 @@ static struct {
     uint32_t read;
     int answers[REQUESTS]; /* 1: none yet */
     uint32_t answered;
-    uint32_t uid; /* of the next requests */
+    uint32_t uid;      /* of the next requests */
+    uint64_t released; /* a handle whose RELEASE the next answer brings; or 0 */
     bool over;
 } test;
+
+static void ask_release(uint64_t fh);
 
 static int64_t test_read(struct fuse_device *self, void *data, size_t bytes)
 {
@@ -51,12 +56,20 @@ static int64_t test_writev(struct fuse_device *self, const struct iovec *parts, 
     CHECK(index < test.asked && test.answers[index] == 1);
     test.answers[index] = head.error;
     test.answered++;
+    if (test.released)
+        ask_release(test.released);
+    test.released = 0;
     return head.len;
 }
 
 static bool test_gone(struct fuse_device *self)
 {
     return test.over;
+}
+
+static bool test_is_empty(struct fuse_device *self)
+{
+    return test.read == test.asked;
 }
 
 /* The request's index. */
@@ -91,6 +104,13 @@ static uint32_t ask_flush(uint64_t fh, uint64_t owner)
     const struct fuse_flush_in in = {.fh = fh, .lock_owner = owner};
     uint64_t ino = client_file_ino(fuse_handle_find(&test.front.handles, fh));
     return ask(FUSE_FLUSH, ino, slice_of(&in, sizeof in));
+}
+
+static void ask_release(uint64_t fh)
+{
+    const struct fuse_release_in in = {.fh = fh};
+    uint64_t ino = client_file_ino(fuse_handle_find(&test.front.handles, fh));
+    (void)ask(FUSE_RELEASE, ino, slice_of(&in, sizeof in));
 }
 
 /* Soon: within what a few requests to servers take. */
@@ -149,8 +169,11 @@ static void check_floods(uint64_t fh)
 /* Returns the handle of an open file. */
 static uint64_t start(void)
 {
-    static struct fuse_device device = {
-        .read = test_read, .writev = test_writev, .notify = test_writev, .gone = test_gone};
+    static struct fuse_device device = {.read = test_read,
+                                        .writev = test_writev,
+                                        .notify = test_writev,
+                                        .gone = test_gone,
+                                        .is_empty = test_is_empty};
     const struct fuse_keep_fds fds = {.memory = -1, .keeper = -1};
     struct fuse_options fuse_options = {.mountpoint = "/mnt"};
     CHECK(fuse_keep_open(&fds, &fuse_options.keep) == 0);
@@ -330,6 +353,57 @@ static void reads_that_the_kernel_held_back(void **state)
     fake_play(20, held_back_body);
 }
 
+/* ---- closes that the kernel has yet to tell of (releases.c) ---------------------------------- */
+
+static void resume_fiber(void *arg)
+{
+    fiber_sleep(50 * NS_PER_MS);
+    sim_pause(fake.server[0], false);
+    sim_pause(fake.server[1], false);
+}
+
+/* The kernel releases fh only when it has an answer to one of these reads. */
+static void release_behind_reads(uint64_t fh, uint64_t read_fh, uint32_t reads)
+{
+    fiber_sleep(2 * NS_PER_S); /* the reads need a server */
+    sim_pause(fake.server[0], true);
+    sim_pause(fake.server[1], true);
+    fiber_spawn("resume", resume_fiber, NULL);
+    for (uint32_t i = 0; i < reads; i++)
+        (void)ask_read(read_fh);
+    test.released = fh;
+}
+
+static bool stays_open(uint64_t fh)
+{
+    const uint64_t ino = client_file_ino(fuse_handle_find(&test.front.handles, fh));
+    const uint64_t deadline_ns = env_now_ns() + NS_PER_S;
+    fuse_releases_await(&test.front, ino, deadline_ns);
+    CHECK(env_now_ns() < deadline_ns);
+    return client_is_open(test.front.client, ino);
+}
+
+static void releases_body(void)
+{
+    const uint64_t other = start(), began_ns = env_now_ns();
+    CHECK(stays_open(other) && env_now_ns() == began_ns);
+    uint64_t fh = fuse_handle_add(&test.front.handles, create(test.front.client, "unread"));
+    ask_release(fh);
+    CHECK(!stays_open(fh));
+    fh = fuse_handle_add(&test.front.handles, create(test.front.client, "read ahead"));
+    release_behind_reads(fh, fh, 1);
+    CHECK(!stays_open(fh));
+    fh = fuse_handle_add(&test.front.handles, create(test.front.client, "held back"));
+    release_behind_reads(fh, other, FUSE_BACKGROUND_MAX);
+    CHECK(!stays_open(fh));
+    stop();
+}
+
+static void releases_are_awaited(void **state)
+{
+    fake_play(20, releases_body);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -337,6 +411,7 @@ int main(void)
         cmocka_unit_test(lock_after_vain_close),
         cmocka_unit_test(waiter_beside_vain_close),
         cmocka_unit_test(df_passes_a_crowd),
+        cmocka_unit_test(releases_are_awaited),
         cmocka_unit_test(reads_that_the_kernel_held_back),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

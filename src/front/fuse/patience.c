@@ -149,7 +149,7 @@ void fuse_patience_end(struct fuse_request *request)
     *row_of(front->waits->threads, thread) =
         (struct fuse_waited){thread, request->since_ns, now_ns};
     *row_of(front->waits->inodes, inode) = (struct fuse_waited){inode, request->since_ns, now_ns};
-    if (fuse_may_be_background(request) && front->background >= FUSE_BACKGROUND_MAX)
+    if (fuse_may_be_background(request) && front->background_count >= FUSE_BACKGROUND_MAX)
         front->waits->background = (struct fuse_waited){KERNEL, request->since_ns, now_ns};
 }
 

@@ -59,8 +59,10 @@ struct queues {
     struct list arrived;
     struct list taken[FUSE_PLACES]; /* by the number of the request */
     struct waitq news;
-    uint32_t *waiting; /* by queue: entries that wait for other programs */
-    int error;         /* of the first command that has failed */
+    uint32_t *waiting;      /* by queue: entries that wait for other programs */
+    uint32_t *taken_counts; /* by queue */
+    uint32_t full_count;    /* queues whose entries are all taken */
+    int error;              /* of the first command that has failed */
 };
 
 static struct queues *queues_of(struct fuse_device *device)
@@ -125,6 +127,7 @@ static may_yield int64_t queues_read(struct fuse_device *device, void *data, siz
     entry->unique = head.unique;
     list_remove(&entry->link);
     list_push_back(place_of(queues, head.unique), &entry->link);
+    queues->full_count += ++queues->taken_counts[entry->queue] == ENTRIES;
     writer_init(&writer, (uint8_t *)data + sizeof head, bytes - sizeof head);
     writer_put(&writer, entry->head.op_in, head.len - sizeof head - payload_bytes);
     writer_put(&writer, entry->parts[1].iov_base, payload_bytes);
@@ -154,9 +157,19 @@ static may_yield int64_t queues_writev(struct fuse_device *device, const struct 
     entry->head.payload_bytes = (uint32_t)writer_bytes(&writer);
     queues->waiting[entry->queue] -= entry->waits;
     entry->waits = false;
+    queues->full_count -= queues->taken_counts[entry->queue]-- == ENTRIES;
     list_remove(&entry->link);
     entry_send(entry, FUSE_URING_COMMIT_AND_FETCH); /* Q1 */
     return head.len;
+}
+
+/* The end of a turn brings what the kernel has put into entries. Q2 */
+static may_yield bool queues_is_empty(struct fuse_device *device)
+{
+    struct queues *queues = queues_of(device);
+    const bool was_full = queues->full_count > 0;
+    fiber_yield();
+    return !was_full && queues->full_count == 0 && list_empty(&queues->arrived);
 }
 
 /* Q2 */
@@ -184,6 +197,8 @@ static struct queues *queues_new(struct fuse_device *plain, uint32_t queue_count
     queues->device.writev = queues_writev;
     queues->device.await = NULL;
     queues->device.may_wait = queues_may_wait;
+    queues->device.is_empty = queues_is_empty;
+    queues->taken_counts = mem_zalloc(queue_count * sizeof queues->taken_counts[0]);
     queues->waiting = mem_zalloc(queue_count * sizeof queues->waiting[0]);
     list_init(&queues->arrived);
     for (uint32_t i = 0; i < FUSE_PLACES; i++)

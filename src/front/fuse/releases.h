@@ -1,0 +1,12 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef CFS_FRONT_FUSE_RELEASES_H
+#define CFS_FRONT_FUSE_RELEASES_H
+
+/* Closes that have happened, and that the kernel has yet to tell of (theory in releases.c). */
+
+#include "front/fuse/fuse_internal.h"
+
+/* A client_closes_fn. context: the front. */
+may_yield void fuse_releases_await(void *context, uint64_t ino, uint64_t deadline_ns);
+
+#endif
