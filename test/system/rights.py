@@ -27,7 +27,7 @@ ROUNDS = 60
 LEASE_S = 1.3  # then no server knows of it any more
 LIBC = ctypes.CDLL(None)
 PR_SET_DUMPABLE, PR_SET_KEEPCAPS, CLONE_NEWUSER, CAPABILITIES_3 = 4, 8, 0x10000000, 0x20080522
-CAP_CHOWN, CAP_FOWNER, CAP_FSETID = 1 << 0, 1 << 3, 1 << 4
+CAP_CHOWN, CAP_DAC_OVERRIDE, CAP_FOWNER, CAP_FSETID = 1 << 0, 1 << 1, 1 << 3, 1 << 4
 
 
 def put(path, text, mode=0o644):
@@ -637,8 +637,8 @@ def replaced(a, b):
     check(list(counts) == ["ok"], "a name that is always there can be opened")
 
 
-def disturbed_member(a, b):
-    """A member opens a file whose mode changes all the time, or that is replaced (front/fuse/again.c)."""
+def disturbed(a, b):
+    """Users open a file whose mode changes all the time, or that is replaced (front/fuse/again.c)."""
     def make(path):
         put(path, "for the team", 0o660)
         os.chown(path, 0, TEAM)
@@ -647,18 +647,40 @@ def disturbed_member(a, b):
         make(f"{a}/disturbed.new")
         os.rename(f"{a}/disturbed.new", f"{a}/disturbed")
 
-    def work():
-        end = time.monotonic() + 2
-        return tries(itertools.takewhile(lambda _: time.monotonic() < end, itertools.repeat(lambda: read_text(f"{b}/disturbed"))))
-    modes = itertools.cycle((0o640, 0o660))
+    def chmod(*modes):
+        cycle = itertools.cycle(modes)
+        return lambda: os.chmod(f"{a}/disturbed", next(cycle))
+
+    def opens(flags):
+        return lambda: os.close(os.open(f"{b}/disturbed", flags))
+
+    def work(enter, call):
+        enter()
+        end = time.monotonic() + 0.5
+        return tries(itertools.takewhile(lambda _: time.monotonic() < end, itertools.repeat(call)))
+    member = lambda: become(MEMBER, [TEAM])
+    of_many = lambda: become(MEMBER, [*range(100, 140), TEAM])
+    capable = lambda: become(STRANGER, capabilities=CAP_DAC_OVERRIDE)
+    runs = lambda: os.execv(f"{b}/disturbed", ["disturbed"])
+    scenes = [("a member beside chmod", member, opens(os.O_RDONLY), chmod(0o640, 0o660), {"ok"}),
+              ("a member beside rename", member, opens(os.O_RDONLY), replace, {"ok"}),
+              ("a right to run", member, runs, chmod(0o660, 0o770), {"Exec format error", "Permission denied"}),
+              ("a member of 41 groups", of_many, opens(os.O_RDONLY), chmod(0o640, 0o660), {"ok"}),
+              ("a capability", capable, opens(os.O_RDWR), chmod(0o640, 0o660), {"ok"}),
+              ("O_TRUNC", capable, opens(os.O_RDONLY | os.O_TRUNC), chmod(0o640, 0o660), {"ok"}),
+              ("truncate", capable, lambda: os.truncate(f"{b}/disturbed", 1), chmod(0o640, 0o660), {"ok"}),
+              ("rights that come and go", member, opens(os.O_RDONLY), chmod(0o600, 0o660), {"ok", "Permission denied"})]
     make(f"{a}/disturbed")
-    for name, disturb in ("chmod", lambda: os.chmod(f"{a}/disturbed", next(modes))), ("rename", replace):
-        result = as_user(MEMBER, [TEAM], work)
+    wrong = []
+    for name, enter, call, disturb, right in scenes:
+        result = as_user(0, [], lambda: work(enter, call))
         with concurrent.futures.ThreadPoolExecutor() as pool:
             counts = pool.submit(result)
             while not counts.done():
                 disturb()
-        check(list(counts.result()) == ["ok"], f"a member opens beside {name}: {counts.result()}")
+        if not counts.result() or not set(counts.result()) <= right:
+            wrong.append(f"{name}: {counts.result()}")
+    check(not wrong, "; ".join(wrong))
 
 
 def replaced_slowly(demo, other):
@@ -779,10 +801,11 @@ def test():
                 former_owners(f"{unnamed}/idmap", f"{other}/idmap")
                 sticky(f"{unnamed}/idmap", f"{other}/idmap")
                 entitled(f"{unnamed}/idmap", f"{other}/idmap", names_callers=False)
+                disturbed(f"{other}/idmap", f"{unnamed}/idmap")
             judged_once(demo, "idmap,nodelegate")
         shared_writes(demo.mnt, other)
         replaced(demo.mnt, other)
-        disturbed_member(demo.mnt, other)
+        disturbed(demo.mnt, other)
         without_kernel(demo, demo.mnt)
         privilege(demo.mnt)
         times(demo.mnt, other)

@@ -18,11 +18,13 @@
  * capabilities. If uid and gid do not allow an open, the kernel's decision counts, provided that
  * the rights have not changed since the kernel got the attributes (op_check_open in meta/). In a
  * first try, these attributes are at most as old as a lease. The server subtracts that age from the
- * time when the request arrives, so the age includes how long the request may be on its way. In a
- * second try, the kernel got them after the first try: fuse_forget_attr has made it ask again, and
- * drop older answers that come late. A change of rights since then is one during the program's
- * call, so the exact age will do. But there is no third try. So a second one names the caller's
- * other groups, and the server can judge by the newest rights.
+ * time when the request arrives, so the age includes how long the request may be on its way.
+ *
+ * In a second try, the kernel got them after the first try: fuse_forget_attr has made it ask again,
+ * and drop older answers that come late. Leases keep them true until the kernel has judged. So the
+ * rights allowed the open at some moment of the call, and it counts as made then, as on a local
+ * file system. The server is not to judge again: there is no third try. A relaxed mount has no
+ * leases. Its second try names the exact age and the caller's other groups.
  *
  * On a mount with the option idmap, the kernel does not tell uid and gid of an open, because they
  * may mean others there. So what not everybody may do is allowed by the second way only: if the
@@ -32,14 +34,14 @@
  * same try, so it counts as a call on the file that the thread has opened last.
  *
  * Limits. Threads outside of the mount's pid namespace all have number 0 and count as one. If
- * the next daemon gets that SETATTR, it judges it as a truncate(2). A change of rights during a
- * second try still gives ESTALE if only a capability allows the open, or a group beyond
- * META_GROUPS_MAX, or if the mount has the option idmap. */
+ * the next daemon gets that SETATTR, it judges it as a truncate(2). On a relaxed mount, a change
+ * of rights during a second try gives ESTALE unless uid and groups allow the open. */
 #include <sys/stat.h>
 
 #include "base/mem.h"
 #include "front/fuse/keep.h"
 #include "front/fuse/metrics.h"
+#include "map/rights.h"
 
 enum { HOLDS_MAX = 256, LOOK_TRIES = 16 };
 #define AGAIN_NS NS_PER_S /* a second try follows at once */
@@ -124,19 +126,26 @@ static struct fuse_hold *hold_find(const struct fuse_request *request)
     return NULL;
 }
 
-uint64_t fuse_judged_age_ns(const struct fuse_request *request)
+struct fuse_judged fuse_judged_of(const struct fuse_request *request)
 {
+    const struct client *client = request->front->client;
     const struct fuse_hold *hold = hold_find(request);
     const struct fuse_again *again = again_find(request);
-    uint64_t told_ns = 0,
-             belief_ns = 2 * client_keep_max_ns(request->front->client) + MAP_ASK_TRY_NS;
-    if (hold)
-        told_ns = hold->asked_ns;
-    else if (again && again->ino == request->head.nodeid)
-        told_ns = again->asked_ns;
-    if (request->begun_ns > belief_ns)
-        told_ns = MAX(told_ns, request->begun_ns - belief_ns);
-    return env_now_ns() - told_ns + 1;
+    const uint64_t belief_ns = 2 * client_keep_max_ns(client) + MAP_ASK_TRY_NS;
+    const bool is_told = again && again->ino == request->head.nodeid;
+    const uint64_t told_ns = hold ? hold->asked_ns : is_told ? again->asked_ns : 0;
+    return (struct fuse_judged){
+        .ns = MAX(told_ns, request->begun_ns - MIN(request->begun_ns, belief_ns)),
+        .is_final = (hold || is_told) && !client_options_of(client)->believe_ns &&
+                    !map_rights_renumber(client_rights(client)),
+    };
+}
+
+void fuse_judged_show(struct fuse_request *request, struct fuse_judged judged)
+{
+    request->cred.judged_age_ns = env_now_ns() - judged.ns + 1;
+    if (judged.is_final)
+        request->cred.uid = 0;
 }
 
 bool fuse_is_second_try(const struct fuse_request *request)
@@ -170,13 +179,14 @@ static struct fuse_opener *opener_of(const struct fuse_request *request)
     return &request->front->openers[request->head.pid % FUSE_AGAIN_COUNT];
 }
 
-void fuse_opener_note(const struct fuse_request *request, uint64_t fh, uint64_t judged_ns)
+void fuse_opener_note(const struct fuse_request *request, uint64_t fh, struct fuse_judged judged)
 {
     *opener_of(request) =
-        (struct fuse_opener){request->head.pid + 1, request->head.uid, fh, judged_ns};
+        (struct fuse_opener){request->head.pid + 1, request->head.uid, fh, judged};
 }
 
-struct client_file *fuse_opener_take(const struct fuse_request *request, uint64_t *ret_judged_ns)
+struct client_file *fuse_opener_take(const struct fuse_request *request,
+                                     struct fuse_judged *ret_judged)
 {
     struct fuse_opener *opener = opener_of(request);
     struct client_file *file =
@@ -186,7 +196,7 @@ struct client_file *fuse_opener_take(const struct fuse_request *request, uint64_
     if (!file || client_file_ino(file) != request->head.nodeid)
         return NULL;
     opener->thread = 0;
-    *ret_judged_ns = opener->judged_ns;
+    *ret_judged = opener->judged;
     return file;
 }
 

@@ -277,13 +277,14 @@ static may_yield void take_empty_chown(const struct fuse_request *request,
  * judged for writing. */
 static may_yield void take_truncate(struct fuse_request *request, const struct fuse_setattr_in *in)
 {
-    uint64_t judged_ns = 0;
-    const struct client_file *file = in->size == 0 ? fuse_opener_take(request, &judged_ns) : NULL;
+    struct fuse_judged judged = {0};
+    const struct client_file *file = in->size == 0 ? fuse_opener_take(request, &judged) : NULL;
     const bool may_write = file && (client_file_access(file) & META_WRITES);
     const bool opened = file && fuse_caller_call(request) != SYS_truncate;
     if (opened && may_write)
         return;
     fuse_idmap_opens(request);
+    fuse_judged_show(request, opened ? judged : fuse_judged_of(request));
     if (opened || fuse_is_second_try(request))
         fuse_owner_opens(request);
     const bool is_meant = opened ||
@@ -291,8 +292,6 @@ static may_yield void take_truncate(struct fuse_request *request, const struct f
                           (fuse_is_second_try(request) &&
                            client_is_open(request->front->client, request->head.nodeid));
     request->cred.access = META_WRITES | META_BY_PROGRAM | (is_meant ? META_STAYS : 0);
-    request->cred.judged_age_ns =
-        opened ? env_now_ns() - judged_ns + 1 : fuse_judged_age_ns(request);
 }
 
 static may_yield int set_attr(struct fuse_request *request, const struct client_setattr *set,
