@@ -138,6 +138,46 @@ def busy_inodes(a, b):
         check(wrong == 0, f"{name}: {wrong} of {2 * ROUNDS} checks went by the old mode")
 
 
+def changed_twice(a, b, count=50):
+    """The recall of a second chmod must not cost the kernel the answer that brings the first one."""
+    names = [f"twice{number}" for number in range(2 * count)]
+    for number, name in enumerate(names):
+        os.mknod(f"{a}/{name}", 0o600 | (stat.S_IFIFO if number % 2 else stat.S_IFREG))
+    go, asks = os.pipe(), os.pipe()
+    core = {min(os.sched_getaffinity(0))}
+
+    def work():
+        LIBC.prctl(PR_SET_DUMPABLE, 1, 0, 0, 0)
+        fds = [os.open(f"{b}/{name}", os.O_PATH) for name in names]
+        os.write(asks[1], b"x")
+        os.sched_setaffinity(0, core)
+        os.nice(10)  # so it takes its answers late
+        wrong = [0, 0]
+        for number, fd in enumerate(fds):
+            os.read(go[0], 1)
+            os.write(asks[1], b"x")
+            wrong[number % 2] += not os.access(f"/proc/self/fd/{fd}", os.R_OK)
+        return {"files": wrong[0], "FIFOs": wrong[1]}
+    result = as_user(STRANGER, [], work)
+    os.read(asks[0], 1)
+    time.sleep(LEASE_S)  # a recall would end the leases of the next seconds
+    for name in names:
+        os.chmod(f"{a}/{name}", 0o644)
+    with subprocess.Popen([sys.executable, "-c", "while True: pass"]) as busy:
+        try:
+            os.sched_setaffinity(busy.pid, core)
+            for name in names:
+                os.write(go[1], b"x")
+                os.read(asks[0], 1)
+                os.chmod(f"{a}/{name}", 0o664)
+        finally:
+            busy.kill()
+    wrong = result()
+    for fd in *go, *asks:
+        os.close(fd)
+    check(not any(wrong.values()), f"of {count} checks, so many went by the mode before both: {wrong}")
+
+
 def team(a, b):
     """Members by a supplementary group, which the kernel knows and the servers do not."""
     os.mkdir(f"{a}/team")
@@ -783,6 +823,7 @@ def test():
         create_races(demo.mnt, other)
         closed_files(demo.mnt, other)
         busy_inodes(demo.mnt, other)
+        changed_twice(demo.mnt, other)
         team(demo.mnt, other)
         lists(demo.mnt, other)
         moved_lists(demo, other)

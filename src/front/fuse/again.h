@@ -62,8 +62,8 @@ bool fuse_is_held(const struct fuse_request *request);
 void fuse_again_end(const struct fuse_request *request);
 /* The OPEN is answered with this handle. */
 void fuse_opener_note(const struct fuse_request *request, uint64_t fh, struct fuse_judged judged);
-/* For the SETATTR of O_TRUNC: the file that its thread has opened, and how that was judged. NULL: it is not
- * known. Each open is found once. */
+/* For the SETATTR of O_TRUNC: the file that its thread has opened, and how that was judged. NULL:
+ * it is not known. Each open is found once. */
 struct client_file *fuse_opener_take(const struct fuse_request *request,
                                      struct fuse_judged *ret_judged);
 /* Hold the files that an earlier daemon has held. */

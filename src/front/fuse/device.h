@@ -15,7 +15,7 @@ enum { FUSE_STORE_BYTES = 4096 }; /* of a file, in one notification */
 struct fuse_errand {
     uint64_t node;         /* of the file or directory */
     uint64_t handle;       /* a node that does not exist: its "." leads there */
-    const char *name;      /* so does this name in the root of the mount; NULL: it is a directory */
+    const char *name;      /* so does this name in the root of the mount; NULL: no name does */
     const char *attribute; /* to be removed; NULL: a lookup is all */
     bool peeks;            /* at the size that the kernel has, without a question to us */
 };

@@ -339,7 +339,6 @@ void fuse_link_note(struct fuse_front *front, const struct wire_attr *attr, stru
 void fuse_inode_told(struct fuse_front *front, uint64_t node, const struct wire_attr *attr,
                      uint64_t lookups)
 {
-    fuse_rights_note(front, node, attr);
     struct fuse_inode *row = fuse_inode_find(front, node);
     if (S_ISREG(attr->mode)) {
         if (row && attr->nlink > 0) /* it is back from the trash */
@@ -350,6 +349,7 @@ void fuse_inode_told(struct fuse_front *front, uint64_t node, const struct wire_
     }
     if (!row && lookups > 0 && !S_ISDIR(attr->mode)) /* a directory comes with its place */
         row = row_new(front, node, attr);
+    fuse_rights_note(front, node, attr);
     if (!row)
         return;
     row->attr = *attr;

@@ -21,7 +21,7 @@ struct fuse_inode {
     uint64_t lookups;            /* answers that the kernel has not forgotten */
     struct wire_attr attr;       /* of the last one */
     struct list link;            /* in fuse_inodes.free or .snapshots, or in neither */
-    /* The rest is for directories. A symbolic link has its target in place and name. */
+    /* The rest is for directories, but for rights. A link has its target in place and name. */
     struct client_place place; /* with this name: */
     char name[META_NAME_MAX];
     struct fuse_rights rights;

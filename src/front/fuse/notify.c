@@ -605,6 +605,7 @@ void fuse_serve_forget(void *context, uint64_t ino, struct slice name, bool page
     share_recall(front->share, ino);
     pages = pages && !PLANT(FUSE_PAGES_LEFT);
     fuse_rights_await(front, ino);
+    fuse_await_new_rights(front, ino);
     fuse_drop_begins(front, &drop, pages ? ino : 0);
     /* Later answers grant nothing old (K6 in client/known.c), and may be of other inodes. */
     const uint64_t late_ns = *fuse_named_ns(front, ino) + ANSWER_LATE_NS;

@@ -156,6 +156,8 @@ static void unlock(void)
 static int64_t kernel_visit(struct fuse_device *self, const struct fuse_errand *errand)
 {
     const char *name = errand->name, *attribute = errand->attribute;
+    if (!name) /* it has no handles */
+        return -1;
     test.visits++;
     kernel_send_as(FUSE_LOOKUP, 1, OTHERS, slice_of(name, strlen(name) + 1));
     if (!attribute)

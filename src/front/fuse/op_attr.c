@@ -62,10 +62,12 @@ static may_yield int ask_attr(struct fuse_request *request, bool by_file,
 static may_yield void tell_attr(struct fuse_request *request, bool by_file,
                                 const struct wire_attr *attr)
 {
-    if (S_ISDIR(attr->mode))
+    if (!S_ISREG(attr->mode))
         fuse_rights_bring(request, attr);
-    else if (fuse_tell_size(request, attr) && !by_file)
-        fuse_tell_rights(request, attr);
+    else if (by_file)
+        (void)fuse_tell_size(request, attr); /* no check of rights asks so */
+    else
+        fuse_tell_size_and_rights(request, attr);
     if (!by_file)
         fuse_growth_show(request, attr->size);
 }

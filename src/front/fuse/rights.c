@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-/* New rights of directories.
+/* New rights of directories, links and special files.
  *
  * Problem. Linux asks for old attributes before it checks rights, but only once (fuse_permission).
  * It drops the answer if it had a notification since it asked, or has taken another answer
@@ -17,7 +17,7 @@
  * R3. Notifications leave the kernel time to take new rights. Mounts without visits have only that.
  *
  * Limits. Without visits, one check may go by the old rights. So may one of the root by a thread
- * that /proc does not show, and one of a directory that has no row (inodes.c).
+ * that /proc does not show, and one of an inode that has no row (inodes.c).
  *
  * Not here. The rights of regular files (sizes.c). */
 #include "front/fuse/rights.h"
@@ -34,7 +34,7 @@ static struct fuse_rights *rights_of(const struct fuse_front *front, uint64_t no
     if (node == client_root(front->client))
         return &front->options.keep->memory->root_rights;
     struct fuse_inode *row = fuse_inode_find(front, node);
-    return row && S_ISDIR(row->attr.mode) ? &row->rights : NULL;
+    return row && !S_ISREG(row->attr.mode) ? &row->rights : NULL;
 }
 
 void fuse_rights_note(struct fuse_front *front, uint64_t node, const struct wire_attr *attr)

@@ -18,6 +18,9 @@
  * costs it the rest of the answer, too. So a visit brings new rights whenever the answer may be
  * dropped. If programs write the file, another visit keeps them out meanwhile.
  *
+ * Any answer may be dropped for a recall that comes after it. So other new rights come by a visit,
+ * too, but only by a handle. Without one, or without a row, recalls wait for ANSWER_LATE_NS.
+ *
  * No notification tells a smaller size. A read finds the end (short_read.c), and stat(2) gets our
  * answer. But lseek(SEEK_END) would give the old end. So before the first one after a cut, a visit
  * brings the size (visit.c), again and again until the kernel had nothing to forget meanwhile.
@@ -43,6 +46,7 @@
  * Limits. That lseek may give the old end if its answer is dropped, and no visit has succeeded
  * within VISIT_NS or SEEK_TRIES (op_attr.c), or /proc does not show the call. A cut is missed if
  * the file had no row and was not open. Without a visit, one check of rights may go by old ones.
+ * So it may if the file had no row.
  *
  * Not here. What the kernel zeroes in its pages because its size is old (tail.c). The rights of
  * directories (rights.c). */
@@ -95,6 +99,8 @@ static may_yield void size_set(struct fuse_front *front, struct fuse_size size)
     if (row->ino == size.ino && size.size >= row->size)
         size.growth = row->growth;
     size.zeroed = row->ino == size.ino ? row->zeroed : 0;
+    size.visited = row->ino == size.ino ? row->visited : 0;
+    size.rights_ns = row->ino == size.ino ? row->rights_ns : 0;
     *row = size;
     fuse_await_stores(front, size.ino, size.size);
 }
@@ -318,7 +324,7 @@ bool fuse_tell_size(struct fuse_request *request, const struct wire_attr *attr)
     const bool overtaken = forgot_ns + ASKED_NS >= request->begun_ns;
     const bool taken = !overtaken && !is_written(request->front, attr->ino) &&
                        !client_has_grown(request->front->client, attr->ino);
-    const bool has_rights = taken || (known && size->rights == rights_of(attr));
+    const bool has_rights = known ? size->rights == rights_of(attr) : taken;
     size_set(request->front, (struct fuse_size){.ino = attr->ino,
                                                 .size = attr->size,
                                                 .grown_ns = news ? env_now_ns() : 0,
@@ -335,13 +341,16 @@ bool fuse_tell_size(struct fuse_request *request, const struct wire_attr *attr)
 
 /* ---- rights and smaller sizes ---------------------------------------------------------------- */
 
+enum way { BY_HANDLE, BY_ANY, WITH_LOCK };
+
 /* 0: the kernel has taken the attributes that a visit has brought. Errors of fuse_visit_look. */
-static may_yield int visit_tells(struct fuse_front *front, uint64_t ino, bool locked,
+static may_yield int visit_tells(struct fuse_front *front, uint64_t ino, enum way way,
                                  uint64_t end_ns)
 {
     for (;;) {
         const uint64_t began_ns = env_now_ns();
-        const int result = fuse_visit_look(front, ino, locked, end_ns);
+        const int result = way == BY_HANDLE ? fuse_visit_handle(front, ino, end_ns)
+                                            : fuse_visit_look(front, ino, way == WITH_LOCK, end_ns);
         if (result < 0 || front->forgot_ns[hash_u64(ino) % FUSE_NAMED] < began_ns)
             return result;
     }
@@ -358,14 +367,28 @@ bool fuse_rights_at_risk(struct fuse_front *front, const struct wire_attr *attr)
     return is_written(front, attr->ino) && lacks_rights(front, attr);
 }
 
-void fuse_tell_rights(struct fuse_request *request, const struct wire_attr *attr)
+void fuse_tell_size_and_rights(struct fuse_request *request, const struct wire_attr *attr)
 {
-    struct fuse_size *size = size_row(request->front, attr->ino);
-    if (!lacks_rights(request->front, attr))
+    struct fuse_front *front = request->front;
+    const bool had_row = size_row(front, attr->ino)->ino == attr->ino;
+    const bool may_drop = fuse_tell_size(request, attr);
+    const bool lacks = lacks_rights(front, attr);
+    if (had_row && !lacks)
         return;
-    if (visit_tells(request->front, attr->ino, false, env_now_ns() + VISIT_NS) == 0 &&
-        size->ino == attr->ino)
-        size->rights = rights_of(attr);
+    const bool is_told = lacks && visit_tells(front, attr->ino, may_drop ? BY_ANY : BY_HANDLE,
+                                              env_now_ns() + VISIT_NS) == 0;
+    struct fuse_size *size = size_row(front, attr->ino);
+    if (size->ino != attr->ino || (may_drop && !is_told))
+        return;
+    size->rights = is_told ? size->visited : rights_of(attr); /* a visit may have newer ones */
+    size->rights_ns = is_told ? 0 : env_now_ns();
+}
+
+void fuse_await_new_rights(struct fuse_front *front, uint64_t ino)
+{
+    const struct fuse_size *size = size_row(front, ino);
+    if (size->ino == ino && size->rights_ns != 0 && env_now_ns() < size->rights_ns + ANSWER_LATE_NS)
+        fiber_sleep_until(size->rights_ns + ANSWER_LATE_NS);
 }
 
 bool fuse_is_cut(struct fuse_front *front, const struct wire_attr *attr)
@@ -383,6 +406,8 @@ void fuse_note_visit(struct fuse_front *front, struct wire_attr *attr)
         attr->size = MIN(attr->size, size->size); /* G4 */
     if (size->ino == attr->ino ? attr->size < size->size : fuse_is_cut(front, attr))
         size_set(front, (struct fuse_size){.ino = attr->ino, .size = attr->size, .cut = true});
+    if (size->ino == attr->ino)
+        size->visited = rights_of(attr);
 }
 
 static may_yield void note_cut_brought(struct fuse_front *front, uint64_t ino)
@@ -404,7 +429,7 @@ int fuse_bring_cut(struct fuse_front *front, uint64_t ino)
     const uint64_t end_ns = env_now_ns() + VISIT_NS;
     int result = fuse_visit_look(front, ino, true, end_ns);
     if (result == 0)
-        result = visit_tells(front, ino, true, end_ns);
+        result = visit_tells(front, ino, WITH_LOCK, end_ns);
     if (result == 0 || result == -EOPNOTSUPP) /* later questions would try in vain */
         note_cut_brought(front, ino);
     fuse_drop_ends(front, &drop);

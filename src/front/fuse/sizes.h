@@ -20,9 +20,11 @@ struct fuse_growth {
 struct fuse_size {
     uint64_t ino;
     uint64_t size;
-    uint64_t grown_ns; /* when an answer that it may drop made the file longer; 0: none did */
-    uint64_t rights;   /* a hash of the mode and the owners that it surely has; 0: not known */
-    uint64_t zeroed;   /* a writeback has zeroed the rest of its page from here on; 0: none has */
+    uint64_t grown_ns;  /* when an answer that it may drop made the file longer; 0: none did */
+    uint64_t rights;    /* a hash of the mode and the owners that it surely has; 0: not known */
+    uint64_t visited;   /* the same hash, of the last visit */
+    uint64_t rights_ns; /* when an answer has brought them that a recall must not overtake; or 0 */
+    uint64_t zeroed;    /* a writeback has zeroed the rest of its page from here on; 0: none has */
     struct fuse_growth growth;
     uint32_t lowered; /* how often the size has become smaller */
     bool cut;         /* the kernel may still take the file for longer */
@@ -72,8 +74,12 @@ may_yield void fuse_await_growth(struct fuse_front *front, uint64_t ino);
 may_yield bool fuse_tell_size(struct fuse_request *request, const struct wire_attr *attr);
 /* Does the kernel perhaps lack these rights, while a write may make it drop any answer? */
 bool fuse_rights_at_risk(struct fuse_front *front, const struct wire_attr *attr);
-/* Then, if it may have asked to check rights: it is told new ones in another way, too. */
-may_yield void fuse_tell_rights(struct fuse_request *request, const struct wire_attr *attr);
+/* fuse_tell_size, if the kernel may have asked to check rights. It is told new ones in another way,
+ * too. */
+may_yield void fuse_tell_size_and_rights(struct fuse_request *request,
+                                         const struct wire_attr *attr);
+/* Before a recall has the kernel forget the file. */
+may_yield void fuse_await_new_rights(struct fuse_front *front, uint64_t ino);
 /* Before the answer to a question by an open file. If an lseek asks, and the kernel may have missed
  * that the file was cut, it is told the size in another way. True: that has failed because the
  * size has changed meanwhile, so the caller asks anew. */

@@ -68,6 +68,7 @@ struct fuse_visit {
     bool withheld;  /* the look came, but the size was one that it may not bring */
     bool ended;
     bool peeks;
+    bool by_handle;                 /* only */
     const struct client_file *file; /* of a READ, while that waits for the visit (short_read.c) */
     uint64_t end;                   /* the greatest size that it may bring */
     int64_t size;                   /* that it has peeked at; negative: none */
@@ -96,7 +97,7 @@ static may_yield void call_fiber(void *arg)
     const struct fuse_errand errand = {
         .node = visit->dir ? visit->dir : visit->ino,
         .handle = visit->handle,
-        .name = visit->dir ? NULL : name_of(visit),
+        .name = visit->dir || visit->by_handle ? NULL : name_of(visit),
         .attribute = visit->locks ? visit->attribute : NULL,
         .peeks = visit->peeks,
     };
@@ -255,6 +256,15 @@ int fuse_visit_look(struct fuse_front *front, uint64_t ino, bool may_cut, uint64
         return -ERR_TIMED_OUT;
     struct fuse_visit *visit = visit_new(front, ino, false);
     visit->may_cut = may_cut;
+    return await_look(visit, deadline_ns);
+}
+
+/* It is numbered like a visit that locks, so that it takes the name of no other one (V5). */
+int fuse_visit_handle(struct fuse_front *front, uint64_t ino, uint64_t deadline_ns)
+{
+    struct fuse_visit *visit = visit_new(front, ino, true);
+    visit->locks = false;
+    visit->by_handle = true;
     return await_look(visit, deadline_ns);
 }
 

@@ -25,7 +25,10 @@ may_yield void fuse_visit_unlock(struct fuse_visit *visit);
  * (tail.c); else errors as above. */
 may_yield must_check int fuse_visit_look(struct fuse_front *front, uint64_t ino, bool may_cut,
                                          uint64_t deadline_ns);
-/* The same for the directory that the kernel knows by this node. */
+/* The same without a cut, and only by a handle. So it never waits for the lock of the root. */
+may_yield must_check int fuse_visit_handle(struct fuse_front *front, uint64_t ino,
+                                           uint64_t deadline_ns);
+/* The same for what the kernel knows by this node, if that is no regular file. */
 may_yield must_check int fuse_visit_dir(struct fuse_front *front, uint64_t node,
                                         uint64_t deadline_ns);
 /* Outside of requests: have the kernel see that the inode has no links, so that no watch of inotify
