@@ -102,10 +102,10 @@ def say(text):
     print(f"{time.strftime('%H:%M:%S')} {text}", flush=True)
 
 
-def run(*argv, ok=(0,), timeout=120, cwd=None, env=None, stdin=subprocess.DEVNULL):
-    """Run a command; its standard output. Failure if its exit code is not in ok."""
+def run(*argv, ok=(0,), timeout=120, cwd=None, env=None, stdin=subprocess.DEVNULL, enter=None):
+    """Run a command; its standard output. Failure if its exit code is not in ok. enter: its process calls that first."""
     done = subprocess.run([str(arg) for arg in argv], stdin=stdin, capture_output=True, text=True,
-                          errors="replace", timeout=timeout, cwd=cwd, env=env)
+                          errors="replace", timeout=timeout, cwd=cwd, env=env, preexec_fn=enter)
     if ok is not None and done.returncode not in ok:
         raise Failure(f"{' '.join(map(str, argv))}: exit code {done.returncode}\n"
                       f"{done.stdout[-2000:]}{done.stderr[-4000:]}")
@@ -170,6 +170,24 @@ def local():
     finally:
         subprocess.run(["umount", top], check=False)
         shutil.rmtree(base)
+
+
+def forbid_calls(first, last, error):
+    """This thread and what it starts get the error from these system calls. False: that takes root."""
+    load_number, jump_if_at_least, jump_if_above, answer = 0x20, 0x35, 0x25, 0x06
+    refuse, allow = 0x50000 | error, 0x7FFF0000
+    steps = [(load_number, 0, 0, 0), (jump_if_at_least, 0, 2, first), (jump_if_above, 1, 0, last),
+             (answer, 0, 0, refuse), (answer, 0, 0, allow)]
+    code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *step) for step in steps))
+    program = struct.pack("HP", len(steps), ctypes.addressof(code))
+    set_seccomp, mode_filter = 22, 2
+    return ctypes.CDLL(None).prctl(set_seccomp, ctypes.c_ulong(mode_filter), program) == 0
+
+
+def forbid_statmount():
+    """A mount then cannot ask for the numbers of idmapped mounts, as before Linux 6.15."""
+    statmount, listmount = 457, 458
+    check(forbid_calls(statmount, listmount, errno.ENOSYS), "a seccomp filter")
 
 
 def own_mount_table():
@@ -289,14 +307,14 @@ class Cluster:
         return self.claudefs("demo", "down", *options, timeout=60)
 
     @contextlib.contextmanager
-    def second_mount(self, options="rw", key=None, name="other"):
-        """The directory of another mount of the same cluster. key: a file, instead of the administrator's."""
+    def second_mount(self, options="rw", key=None, name="other", enter=None):
+        """The directory of another mount of the same cluster. key: a file, instead of the administrator's. enter: as for run."""
         addresses = ",".join(node["addr"] for node in self.status()["nodes"])
         mnt = os.path.join(self.base, name)
         os.makedirs(mnt, exist_ok=True)
         run(CLAUDEFS, "mount", addresses, mnt, "-o", options, "--log", os.path.join(self.dir, name + ".log"),
             "--pid-file", os.path.join(self.base, name + ".pid"),
-            env={**os.environ, "CLAUDEFS_KEY": key} if key else self.env)
+            env={**os.environ, "CLAUDEFS_KEY": key} if key else self.env, enter=enter)
         try:
             yield mnt
         finally:

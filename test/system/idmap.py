@@ -1,13 +1,19 @@
 # SPDX-License-Identifier: MIT
 """A mount that is mounted again with other user numbers (mount_setattr with MOUNT_ATTR_IDMAP), as
-containers do it: whom files belong to there and here, and who may do what. The same as on ext4."""
+containers do it: whom files belong to there and here, and who may do what. The same as on ext4.
+Linux does not tell one mount these numbers, and shows another one no caller."""
+import concurrent.futures
 import contextlib
 import errno
 import itertools
 import os
+import re
+import signal
 import struct
 import subprocess
 import tempfile
+import time
+import urllib.request
 
 import calls
 import cluster
@@ -145,6 +151,62 @@ def changed_hands(there, other):
         yield kind, what, uid, gid, looks, said, owner(same), oct(os.stat(same).st_mode)
 
 
+def handed_over(there, other):
+    """The new owner acts at once, though this kernel has had another one. A descriptor keeps the kernel's inode."""
+    def by_path(path, _):
+        os.chmod(path, 0o750)
+
+    def after_fstat(_, fd):
+        os.fstat(fd)
+        os.fchmod(fd, 0o750)
+
+    def after_listing(path, _):
+        os.listdir(there)
+        os.utime(path, (1, 1))
+    for number, (kind, call, former) in enumerate(itertools.product(
+            ("file", "directory"), (by_path, after_fstat, after_listing), (0, STORED, STORED + 1))):
+        path, same = f"{there}/over{number}", f"{other}/over{number}"
+        MAKE[kind](same)
+        os.chown(same, former, former)
+        fd = os.open(path, os.O_RDONLY)
+        before = os.stat(same).st_atime_ns
+        os.chown(same, STORED, STORED)
+        yield kind, call.__name__, former, outcome(SHOWN, call, path, fd), outcome(SHOWN + 1, os.fchmod, fd, 0o4777)
+        yield oct(os.stat(same).st_mode), os.stat(same).st_atime_ns == before
+        os.close(fd)
+
+
+def shared(there, other):
+    """Users take names out of a sticky directory. Another mount has made them."""
+    os.mkdir(f"{other}/shared")
+    os.listdir(f"{there}/shared")
+    os.chmod(f"{other}/shared", 0o1777)
+    takes = {"remove": lambda path, kind: (os.unlink if kind == "file" else os.rmdir)(path),
+             "rename": lambda path, _: (os.rename(path, path + "a"), os.rename(path + "a", path + "b")),
+             "replace": lambda path, kind: (MAKE[kind](path + "a"), os.rename(path + "a", path))}
+    for number, (kind, what, former) in enumerate(itertools.product(("file", "directory"), takes, (STORED, STORED + 1))):
+        path, same = f"{there}/shared/{number}", f"{other}/shared/{number}"
+        MAKE[kind](same)
+        os.chown(same, former, former)
+        fd = os.open(path, os.O_PATH)
+        os.chown(same, STORED, STORED)
+        yield kind, what, former, outcome(SHOWN + 1, os.rename, path, path + "c"), outcome(SHOWN, takes[what], path, kind)
+        os.close(fd)
+
+
+def outlived(there, other, replace):
+    """The mount's next process knows which owners the kernel may have."""
+    for name in "kept", "lost":
+        write(f"{other}/{name}")
+        os.chown(f"{other}/{name}", STORED, STORED)
+    fds = [os.open(f"{there}/{name}", os.O_RDONLY) for name in ("kept", "lost")]
+    replace()
+    os.chown(f"{other}/lost", STORED + 1, STORED + 1)
+    yield [outcome(SHOWN, os.fchmod, fd, 0o4755) for fd in fds]
+    for fd in fds:
+        os.close(fd)
+
+
 def contained(there, other):
     """A container has the mount as its root, and nothing else. Its root is not the host's."""
     for name in "his", "within", "outside":
@@ -157,6 +219,7 @@ def contained(there, other):
     def work():
         calls.raw("unshare", NEW_MOUNTS)
         run("mount", "--make-rprivate", "/")
+        run("mount", "--bind", there, there)
         os.chdir(there)
         with user_namespace(f"0 {SHOWN} 2\n") as namespace:
             calls.raw("pivot_root", ".", ".")
@@ -189,24 +252,96 @@ def overlaid(top):
             run("umount", merged)
 
 
-def stories(here, there, other):
-    found = list(story(here, there))
-    if cluster.kernel_is_from(6, 15):  # statmount tells the ranges
-        found += [*changed_hands(there, other), *contained(there, other)]
-    return found + (list(overlaid(here)) if "overlay" in cluster.read_text("/proc/filesystems") else [])
+def stories(here, there, other, is_told, replace=lambda: None):
+    """is_told: Linux tells the mount the ranges. If not, an owner may be refused once after a change by another mount."""
+    found = [*story(here, there), *handed_over(there, other), *shared(there, other)]
+    found += [row for row in changed_hands(there, other) if is_told or row[2] == 0 or row[3:5] == (STORED, False)]
+    found += contained(there, other) if is_told else []
+    found += overlaid(here) if "overlay" in cluster.read_text("/proc/filesystems") else []
+    return [*found, *outlived(there, other, replace)]
+
+
+def opens_at_once(top, there, other):
+    """An open takes no second try, though another mount has just made the file or changed its mode."""
+    def refused():
+        url = re.search(r"http://\S+", run(cluster.CLAUDEFS, "mount", "--show", top)).group()
+        with urllib.request.urlopen(url, timeout=30) as page:
+            return sum(map(int, re.findall(r'mount_errors_total.*op="open"} (\d+)', page.read().decode())))
+    before = refused()
+    write(f"{other}/private")
+    os.chown(f"{other}/private", STORED, STORED)
+    for mode in 0o600, 0o640, 0o400:
+        os.chmod(f"{other}/private", mode)
+        check(outcome(SHOWN, read, f"{there}/private") == b"bytes", "the owner reads")
+    check(refused() == before, f"opens were refused: {before} became {refused()}")
+
+
+def removes_leased(there, other):
+    """A thread takes names out of a sticky directory. Its kernel has them from another thread, and needs no LOOKUP."""
+    os.mkdir(f"{other}/leased")
+    os.chmod(f"{other}/leased", 0o1777)
+    calls_by_name = {"file": os.unlink, "directory": os.rmdir, "fifo": lambda path: os.rename(path, path + "2")}
+    for name in calls_by_name:
+        MAKE[name](f"{other}/leased/{name}")
+        os.chown(f"{other}/leased/{name}", STORED, STORED)
+    time.sleep(1.3)  # then names are leased
+    for name, call in calls_by_name.items():
+        os.stat(f"{there}/leased/{name}")
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            said = pool.submit(outcome, SHOWN, call, f"{there}/leased/{name}").result()
+        check(said == "ok", f"the owner of a leased {name}: {said}")
+
+
+def count_same(name, found, wanted):
+    wrong = [f"{name}: {ours}, but ext4 {theirs}" for ours, theirs in zip(found, wanted, strict=True) if ours != theirs]
+    check(not wrong, "\n".join(wrong))
+    return len(found)
+
+
+def compare(demo, name, is_told):
+    def replace():
+        daemon = cluster.child(demo.keeper_pid(name))
+        os.kill(daemon, signal.SIGKILL)
+        wait_for(lambda: not os.path.exists(f"/proc/{daemon}"), 30, "the daemon to end")
+    with cluster.local() as top, mapped(top, top + "-mapped") as there:
+        wanted = stories(top, there, top, is_told)
+    os.mkdir(f"{demo.mnt}/{name}", 0o755)
+    with demo.second_mount("idmap", name=name, enter=None if is_told else cluster.forbid_statmount) as top, \
+            mapped(top, top + "-mapped") as there:
+        found = stories(*(f"{place}/{name}" for place in (top, there, demo.mnt)), is_told, replace)
+        opens_at_once(top, f"{there}/{name}", f"{demo.mnt}/{name}")
+        removes_leased(f"{there}/{name}", f"{demo.mnt}/{name}")
+    return count_same(name, found, wanted)
+
+
+def unseen(demo):
+    """The mount has a pid namespace of its own, so /proc shows it no caller."""
+    def enter():
+        calls.raw("setns", os.open(f"/proc/{holder.pid}/ns/pid_for_children", os.O_RDONLY), 0)
+        if os.fork():
+            os._exit(os.waitstatus_to_exitcode(os.wait()[1]))
+
+    def scenes(there, other):
+        return [*handed_over(there, other), *shared(there, other), *outlived(there, other, lambda: None)]
+    with cluster.local() as top, mapped(top, top + "-mapped") as there:
+        wanted = scenes(there, top)
+    os.mkdir(f"{demo.mnt}/unseen", 0o755)
+    with subprocess.Popen(["unshare", "--pid", "--fork", "cat"], stdin=subprocess.PIPE) as holder:
+        wait_for(lambda: cluster.read_text(f"/proc/{holder.pid}/task/{holder.pid}/children"), 10, "a namespace")
+        with demo.second_mount("idmap,nopins", name="unseen", enter=enter) as top, mapped(top, top + "-mapped") as there:
+            os.unlink(f"{demo.base}/unseen.pid")  # that number is another process's here
+            found = scenes(f"{there}/unseen", f"{demo.mnt}/unseen")
+    return count_same("unseen", found, wanted)
 
 
 def test():
-    with cluster.local() as top, mapped(top, top + "-mapped") as there:
-        wanted = stories(top, there, top)
     demo = Cluster()
     refused = outcome(0, lambda: mapped(demo.mnt, demo.scratch).__enter__())
     check(refused == "EINVAL", f"without the option idmap: {refused}")
-    with demo.second_mount("idmap") as top, mapped(top, top + "-mapped") as there:
-        found = stories(top, there, demo.mnt)
-    wrong = [f"{ours}, but ext4 {theirs}" for ours, theirs in zip(found, wanted, strict=True) if ours != theirs]
-    check(not wrong, "\n".join(wrong))
-    note(f"{len(found)} answers are those of ext4")
+    count = compare(demo, "untold", False) + unseen(demo)
+    if cluster.kernel_is_from(6, 15):
+        count += compare(demo, "told", True)
+    note(f"{count} answers are those of ext4")
 
 
 cluster.main(test)

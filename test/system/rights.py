@@ -836,6 +836,11 @@ def test():
         entitled(demo.mnt, other)
         overlaid(demo)
         judged_once(demo, "nodelegate")
+        if cluster.kernel_is_from(6, 12):
+            with demo.second_mount("idmap", name="untold", enter=cluster.forbid_statmount) as untold:
+                os.mkdir(f"{untold}/untold", 0o755)
+                former_owners(f"{untold}/untold", f"{other}/untold")
+                sticky(f"{untold}/untold", f"{other}/untold")
         if cluster.kernel_is_from(6, 15):
             with demo.second_mount("idmap", name="idmap") as unnamed:  # its kernel does not say who calls
                 os.mkdir(f"{unnamed}/idmap", 0o755)

@@ -6,13 +6,11 @@ servers from another one.
 """
 import concurrent.futures
 import contextlib
-import ctypes
 import errno
 import mmap
 import os
 import random
 import signal
-import struct
 import subprocess
 import sys
 
@@ -26,14 +24,7 @@ MIB = 1 << 20
 
 def forbid_io_uring():
     """As Docker's profile does: EPERM."""
-    load_number, jump_if_at_least, jump_if_above, answer = 0x20, 0x35, 0x25, 0x06
-    refuse, allow = 0x50000 | errno.EPERM, 0x7FFF0000
-    steps = [(load_number, 0, 0, 0), (jump_if_at_least, 0, 2, IO_URING_SETUP), (jump_if_above, 1, 0, IO_URING_REGISTER),
-             (answer, 0, 0, refuse), (answer, 0, 0, allow)]
-    code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *step) for step in steps))
-    program = struct.pack("HP", len(steps), ctypes.addressof(code))
-    set_seccomp, mode_filter = 22, 2
-    if ctypes.CDLL(None).prctl(set_seccomp, ctypes.c_ulong(mode_filter), program) != 0:
+    if not cluster.forbid_calls(IO_URING_SETUP, IO_URING_REGISTER, errno.EPERM):
         print("only root can have both a filter and fusermount3: skipped")
         sys.exit(cluster.SKIPPED)
 

@@ -28,7 +28,7 @@
  *
  * On a mount with the option idmap, the kernel does not tell uid and gid of an open, because they
  * may mean others there. So what not everybody may do is allowed by the second way only: if the
- * rights are new, the program's open takes a second try, unless this mount has set them (idmap.c).
+ * rights are new, the program's open takes a second try, unless the node is sure (sure.c).
  *
  * O_TRUNC. The kernel sends it as a SETATTR after the OPEN, and names no file. That belongs to the
  * same try, so it counts as a call on the file that the thread has opened last.
@@ -321,6 +321,8 @@ int fuse_lookup(struct fuse_request *request, const struct client_place *place,
     struct client *client = request->front->client;
     struct wire_attr attr;
     int result = client_lookup(client, &request->cred, place->dir, place->name, &attr);
+    if (result == 0 && fuse_sure_settles(request, attr.ino, &attr))
+        result = client_lookup(client, &request->cred, place->dir, place->name, &attr);
     if (result == 0 && S_ISLNK(attr.mode) && again_find(request))
         result = look_and_read(request, place, &attr);
     /* A directory on the way: the file comes later. */

@@ -11,6 +11,9 @@
 
 enum { FUSE_STORE_BYTES = 4096 }; /* of a file, in one notification */
 
+/* No program means this time. A SETATTR with it sets nothing, also in the next daemon. */
+#define FUSE_VISIT_TIME_S 0x5649534954696d65ll
+
 /* What the notifier does for a visit (visit.c). */
 struct fuse_errand {
     uint64_t node;         /* of the file or directory */
@@ -18,6 +21,7 @@ struct fuse_errand {
     const char *name;      /* so does this name in the root of the mount; NULL: no name does */
     const char *attribute; /* to be removed; NULL: a lookup is all */
     bool peeks;            /* at the size that the kernel has, without a question to us */
+    bool sets;             /* FUSE_VISIT_TIME_S as the time of access */
 };
 
 /* The kernel has taken the size of a store, and waits for the page. */

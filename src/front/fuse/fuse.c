@@ -510,7 +510,7 @@ void fuse_front_init(struct fuse_front *front, struct client *client,
     htable_init(&front->acl_watches);
     fuse_inodes_init(front);
     fuse_pins_init(front);
-    htable_init(&front->sure_owners);
+    fuse_sures_init(front);
     list_init(&front->latch_waiters);
     waitq_init(&front->dropped);
     fuse_through_init(&front->through);

@@ -21,6 +21,7 @@
 #include "front/fuse/notify.h"
 #include "front/fuse/pins.h"
 #include "front/fuse/sizes.h"
+#include "front/fuse/sure.h"
 #include "front/fuse/through.h"
 
 enum {
@@ -122,6 +123,7 @@ struct fuse_front {
     struct fuse_inodes inodes;           /* that the kernel has, */
     struct fuse_names files;             /* and all else */
     struct fuse_pins pins;
+    struct fuse_sures sures;
     struct list holds; /* files that LOOKUP holds open for an OPEN (again.c) */
     uint32_t hold_count;
     struct fuse_opener openers[FUSE_AGAIN_COUNT]; /* by thread (again.c) */
@@ -137,7 +139,6 @@ struct fuse_front {
     uint64_t last_probe;
     struct fuse_through through;
     struct htable acl_watches; /* acls.c */
-    struct htable sure_owners; /* idmap.c */
     struct list visits;        /* visit.c, */
     uint64_t secret[2];        /* and what their names have in them */
     uint32_t readers;
@@ -181,6 +182,8 @@ struct fuse_request {
     struct wire_attr remains;         /* of what it has removed; or all zeroes */
     uint32_t groups[META_GROUPS_MAX]; /* of cred, if it has any */
     struct fuse_idmap *idmap;         /* NULL: nothing was learnt (idmap.c) */
+    uint64_t looked_up;               /* hash of a LOOKUP's place; or 0 (sure.c) */
+    bool lacks_lookup;                /* a removal was refused for want of one (owner.c) */
     uint64_t begun_ns;
     uint64_t since_ns; /* the same, or when an earlier one began that got no answer */
     bool replied;

@@ -403,6 +403,7 @@ uint64_t keep_layout(void)
         offsetof(struct keep_memory, closed),
         offsetof(struct keep_memory, files),
         offsetof(struct keep_memory, inodes),
+        offsetof(struct keep_memory, sures),
         offsetof(struct keep_memory, works),
         sizeof(struct fuse_features),
         sizeof(struct keep_memory),

@@ -18,10 +18,11 @@ enum {
     KEEP_FILES = 1 << 20,
     KEEP_INODES = 1 << 16, /* further ones are in annexes */
     KEEP_ANNEX_BYTES = 2 << 20,
+    KEEP_SURES = 1 << 22,
     KEEP_CLOSED = 1024,   /* more than a client has to tell, unless a group is silent */
     KEEP_CRASHES_MAX = 3, /* then a request is answered with EIO */
     KEEP_WRITTEN = 4096,  /* above all errors */
-    KEEP_VERSION = 15,    /* of these structs: +1 with each change of a field */
+    KEEP_VERSION = 16,    /* of these structs: +1 with each change of a field */
 };
 
 enum keep_state {
@@ -64,6 +65,8 @@ struct keep_memory {
     uint32_t stand_in_count;        /* numbers that were tried */
     struct fuse_rights root_rights; /* the root has no row among the inodes */
     uint32_t inodes_top;            /* no row beyond was ever used */
+    uint32_t sures_top;             /* the same */
+    uint32_t sures_overflow;        /* a daemon had further rows in its heap */
     struct fuse_threads threads;
     struct fuse_waits waits;
     struct fuse_features features;
@@ -74,6 +77,7 @@ struct keep_memory {
     struct keep_request requests[KEEP_REQUESTS];
     struct keep_file files[KEEP_FILES];
     struct fuse_inode inodes[KEEP_INODES];
+    struct fuse_sure sures[KEEP_SURES];
     struct kept_work works[KEEP_REQUESTS];
     _Alignas(4096) uint8_t large[KEEP_LARGE_COUNT][FUSE_READ_BUFFER];
     uint8_t small[KEEP_SMALL_COUNT][KEEP_SMALL_BYTES];

@@ -85,6 +85,8 @@ void fuse_note_name(const struct fuse_request *request, const struct client_plac
 {
     struct fuse_front *front = request->front;
     const struct client_place there = {request->node, place->name};
+    fuse_sure_name_leads(front, &(struct client_place){request->head.nodeid, place->name},
+                         attr->ino);
     if (S_ISDIR(attr->mode)) {
         forget(find_at(&front->files, &there));
         fuse_dir_note(front, &there, attr);

@@ -58,6 +58,7 @@ struct errand {
     uint64_t node;
     uint64_t handle;
     bool peeks;
+    bool sets;
     char name[NAME_MAX + 1];
     char attribute[NAME_MAX + 1];
 };
@@ -130,11 +131,15 @@ static int open_node(int root, uint64_t node)
 static bool visit_node(struct visitor *visitor, int root)
 {
     const struct errand *errand = &visitor->errand;
-    const bool opens = *errand->attribute || errand->peeks;
+    const bool opens = *errand->attribute || errand->peeks || errand->sets;
     char path[64];
     const int fd = open_node(root, opens ? errand->node : errand->handle);
     if (fd < 0)
         return errno == ESTALE && !opens;
+    if (errand->sets) {
+        const struct timespec times[2] = {{.tv_sec = FUSE_VISIT_TIME_S}, {.tv_nsec = UTIME_OMIT}};
+        (void)utimensat(fd, "", times, AT_EMPTY_PATH); /* the daemon sees whether it arrives */
+    }
     snprintf(path, sizeof path, "/proc/self/fd/%d", fd); /* O_PATH does not do for the call */
     const bool done =
         !*errand->attribute || removexattr(path, errand->attribute) == 0 || errno == EOPNOTSUPP;
@@ -394,7 +399,10 @@ int64_t fuse_notifier_store(struct fuse_notifier *notifier, const struct iovec *
 
 int64_t fuse_notifier_visit(struct fuse_notifier *notifier, const struct fuse_errand *errand)
 {
-    struct errand sent = {.node = errand->node, .handle = errand->handle, .peeks = errand->peeks};
+    struct errand sent = {.node = errand->node,
+                          .handle = errand->handle,
+                          .peeks = errand->peeks,
+                          .sets = errand->sets};
     snprintf(sent.name, sizeof sent.name, "%s", errand->name ? errand->name : "");
     snprintf(sent.attribute, sizeof sent.attribute, "%s",
              errand->attribute ? errand->attribute : "");

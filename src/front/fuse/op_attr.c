@@ -14,7 +14,6 @@
 #include "client/client_quota.h"
 #include "format/metric.h"
 #include "front/fuse/metrics.h"
-#include "front/fuse/idmap.h"
 #include "front/fuse/owner.h"
 #include "front/fuse/tail.h"
 #include "front/fuse/visit.h"
@@ -135,6 +134,8 @@ static may_yield int get_attr(struct fuse_request *request, bool by_file,
                               struct wire_attr *ret_attr)
 {
     int result = ask_attr(request, by_file, ret_attr);
+    if (result == 0 && !by_file && fuse_sure_settles(request, request->node, ret_attr))
+        result = ask_attr(request, by_file, ret_attr);
     const struct wire_attr *remains = result == -ESTALE ? fuse_inode_remains(request) : NULL;
     if (remains) {
         *ret_attr = *remains;
@@ -249,7 +250,7 @@ static void setattr_decode(const struct fuse_setattr_in *in, struct client_setat
         set.valid |= META_SET_SIZE;
     if (in->valid & FATTR_ATIME_NOW)
         set.valid |= META_SET_ATIME_NOW;
-    else if (in->valid & FATTR_ATIME)
+    else if ((in->valid & FATTR_ATIME) && in->atime != FUSE_VISIT_TIME_S)
         set.valid |= META_SET_ATIME;
     if (in->valid & FATTR_MTIME_NOW)
         set.valid |= META_SET_MTIME_NOW;
@@ -285,7 +286,7 @@ static may_yield void take_truncate(struct fuse_request *request, const struct f
     const bool opened = file && fuse_caller_call(request) != SYS_truncate;
     if (opened && may_write)
         return;
-    fuse_idmap_opens(request);
+    fuse_sure_opens(request);
     fuse_judged_show(request, opened ? judged : fuse_judged_of(request));
     if (opened || fuse_is_second_try(request))
         fuse_owner_opens(request);

@@ -32,12 +32,13 @@ struct listing {
 };
 
 /* Only a LOOKUP lets the kernel move a directory (moved.c), or has it drop an old ACL or the
- * attributes. */
+ * attributes, or makes a node sure. */
 static bool needs_lookup(const struct fuse_request *request, const struct client_dirent *entry)
 {
     struct fuse_front *front = request->front;
     return (S_ISDIR(entry->mode) && fuse_dir_is_elsewhere(front, entry->ino, request->node)) ||
-           fuse_acl_is_old(front, &entry->attr) || fuse_is_losing_name(request, &entry->attr);
+           fuse_acl_is_old(front, &entry->attr) || fuse_is_losing_name(request, &entry->attr) ||
+           fuse_sure_wants_visit(front, &entry->attr);
 }
 
 /* Room for one entry: its fixed parts and name. False: the reply is full. */

@@ -59,6 +59,7 @@ int fuse_op_lookup(struct fuse_request *request)
     if (visit)
         return fuse_visit_lookup(request, visit);
     struct client *client = request->front->client;
+    request->looked_up = fuse_hash_place(&place);
     /* The kernel asks for these two when it resolves a file handle (open_by_handle_at, NFS). */
     bool itself = slice_equal(place.name, slice_of(".", 1));
     bool parent = slice_equal(place.name, slice_of("..", 2));
@@ -167,9 +168,10 @@ static may_yield int remove_name(struct fuse_request *request, const struct clie
                                  bool is_dir)
 {
     fuse_owner_claim_names(request, place, NULL);
-    const int result = ask_to_remove(request, place, is_dir);
-    return fuse_owner_removes(request, result, place, NULL) ? ask_to_remove(request, place, is_dir)
-                                                            : result;
+    int result = ask_to_remove(request, place, is_dir);
+    if (fuse_owner_removes(request, result, place, NULL))
+        result = ask_to_remove(request, place, is_dir);
+    return fuse_owner_verdict(request, result);
 }
 
 int fuse_op_unlink(struct fuse_request *request)
@@ -232,6 +234,7 @@ static may_yield int rename_to(struct fuse_request *request, uint64_t target, ui
     result = client_rename(request->front->client, &request->cred, &from, &to, flags);
     if (fuse_owner_removes(request, result, &from, &to))
         result = client_rename(request->front->client, &request->cred, &from, &to, flags);
+    result = fuse_owner_verdict(request, result);
     fuse_losing_ends(request, losing, result);
     result = fuse_change_ends(request, &from, &to, result);
     if (result == -ERR_CROSSED && (flags & META_RENAME_NOREPLACE))
@@ -247,6 +250,8 @@ static may_yield int rename_to(struct fuse_request *request, uint64_t target, ui
                         flags & META_RENAME_EXCHANGE);
     }
     *noted = request->head.unique;
+    fuse_sure_name_leads(request->front, &from, 0);
+    fuse_sure_name_leads(request->front, &to, 0);
     fuse_name_changed(request, request->node, &from);
     fuse_name_changed(request, node, &to);
     arrived(request, node, &to);

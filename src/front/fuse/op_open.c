@@ -8,7 +8,6 @@
 #include <sys/syscall.h>
 
 #include "base/assert.h"
-#include "front/fuse/idmap.h"
 #include "front/fuse/owner.h"
 #include "front/fuse/share.h"
 #include "front/fuse/tail.h"
@@ -160,7 +159,7 @@ int fuse_op_open(struct fuse_request *request)
     if (in.flags == 0 &&
         fuse_caller_call(request) == SYS_ioctl) /* for op_ioctl.c: the program has it open */
         request->cred.access = META_STAYS;
-    fuse_idmap_opens(request);
+    fuse_sure_opens(request);
     const struct fuse_judged judged = fuse_judged_of(request);
     fuse_judged_show(request, judged);
     if (fuse_is_second_try(request))

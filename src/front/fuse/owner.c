@@ -27,7 +27,8 @@
  * before their request.
  *
  * Not here. That the new owner may act at once (names.c). Which numbers the caller has on a mount
- * with the option idmap (idmap.c). Until that is known, a request is in nobody's name. */
+ * with the option idmap (idmap.c), and when the kernel's word counts there (sure.c). Until one of
+ * these is known, a request is in nobody's name. */
 #include "front/fuse/owner.h"
 #include "front/fuse/patience.h"
 #include "front/fuse/root.h"
@@ -190,7 +191,7 @@ static may_yield bool claim_node(struct fuse_request *request, uint64_t node)
         return request->cred.as_owner;
     if (client_getattr(front->client, &request->cred, fuse_ino_of(front, node), &attr) < 0)
         return false;
-    if (fuse_idmap_is_sure(front, fuse_node_named(front, node), &attr)) {
+    if (fuse_is_sure(request, fuse_node_named(front, node), &attr)) {
         request->cred.uid = attr.uid; /* N1 */
         request->cred.gid = attr.gid;
         return false;
@@ -198,6 +199,8 @@ static may_yield bool claim_node(struct fuse_request *request, uint64_t node)
     request->cred.as_owner = fuse_idmap_learn(request);
     if (request->cred.as_owner && owns(request, &attr))
         request->cred.uid = attr.uid;
+    else if (request->cred.as_owner) /* he may be an owner whose numbers we do not know */
+        fuse_sure_settle_later(front, fuse_node_named(front, node), &attr);
     return request->cred.as_owner;
 }
 
@@ -236,6 +239,7 @@ static may_yield bool is_denied(const struct fuse_request *request, const struct
     struct client_cred cred = request->cred;
     uint32_t groups[META_GROUPS_MAX], may;
     const uint32_t uid = fuse_caller_uid(request);
+    cred.gid = request->head.gid;
     cred.groups = groups;
     cred.group_count = stored_groups(request, groups);
     if (cred.group_count == META_GROUPS_MAX || client_may(client, &root, attr, &may) < 0 ||
@@ -254,10 +258,23 @@ static bool is_stranger(const struct fuse_request *request, const struct wire_at
     return !owns(request, attr) && !can(request, CAP_FOWNER, attr);
 }
 
+static bool is_touch(const struct client_setattr *set)
+{
+    return set->valid == (META_SET_ATIME_NOW | META_SET_MTIME_NOW);
+}
+
+/* The kernel has judged by the true owner. Is there more to see, and does Linux tell enough? */
+static may_yield bool is_in_doubt(struct fuse_request *request, const struct client_setattr *set)
+{
+    struct wire_attr attr;
+    return request->cred.as_owner && is_touch(set) && get_attr(request, &attr) &&
+           !fuse_is_sure_of_mode(request, request->node, &attr) && fuse_idmap_tells(request);
+}
+
 int fuse_owner_claim_set(struct fuse_request *request, const struct client_setattr *set)
 {
     struct wire_attr attr;
-    if (!claim_node(request, request->node))
+    if (!claim_node(request, request->node) && !is_in_doubt(request, set))
         return 0;
     if ((set->valid & META_SET_MODE) && (set->mode & S_ISGID) && get_attr(request, &attr))
         claim_group(request, &attr);
@@ -267,8 +284,8 @@ int fuse_owner_claim_set(struct fuse_request *request, const struct client_setat
         get_attr(request, &attr) && client_mode_disarmed(set, &attr) != attr.mode &&
         is_stranger(request, &attr))
         return -EPERM; /* it would change the mode, too */
-    if (set->valid == (META_SET_ATIME_NOW | META_SET_MTIME_NOW) && get_attr(request, &attr) &&
-        is_stranger(request, &attr) && is_denied(request, &attr, W_OK))
+    if (is_touch(set) && get_attr(request, &attr) && is_stranger(request, &attr) &&
+        is_denied(request, &attr, W_OK))
         return -EACCES;
     /* Linux lets an outsider name the group that the inode has already. */
     const bool is_refused = (set->valid & META_SET_GID) && is_outsider(request, set->gid) &&
@@ -309,7 +326,7 @@ bool fuse_owner_may_link(struct fuse_request *request, uint64_t ino)
     if (!request->cred.as_owner || client_work_has_sent(RPC_LINK, request->head.nodeid) || /* N5 */
         client_getattr(front->client, &request->cred, ino, &attr) < 0)
         return true;
-    if (!is_unsure && (fuse_idmap_has_mode(front, ino, &attr) || !fuse_idmap_learn(request)))
+    if (!is_unsure && (fuse_is_sure_of_mode(request, ino, &attr) || !fuse_idmap_tells(request)))
         return true;
     if (!is_stranger(request, &attr) || !are_links_protected())
         return true;
@@ -322,7 +339,7 @@ static bool is_refused(const struct fuse_request *request, int result)
     return result == -EPERM && request->cred.as_owner && !request->replied;
 }
 
-/* After a refusal. True: nothing tells who calls, so the next try claims nothing. */
+/* After a refusal. True: root calls, so the next try claims nothing. */
 static may_yield bool withdraws(struct fuse_request *request)
 {
     request->cred.as_owner = fuse_idmap_learn(request);
@@ -375,13 +392,16 @@ static may_yield bool removes(struct fuse_request *request, int result,
         if (!(dir.mode & S_ISVTX) ||
             client_lookup(client, &request->cred, dir.ino, places[i]->name, &attr) < 0)
             continue;
-        if (!owns(request, &dir) && !is_whiteout(&attr) && is_stranger(request, &attr))
+        if (!fuse_is_sure_of_name(request, places[i], &dir, &attr) && !owns(request, &dir) &&
+            !is_whiteout(&attr) && is_stranger(request, &attr)) {
+            request->lacks_lookup = request->front->options.idmap;
             return false;
+        }
         is_foreign |= attr.uid != request->cred.uid && dir.uid != request->cred.uid;
         owners[count++] = attr.uid;
     }
     if (!is_foreign) /* the name may have gone since a try in nobody's name */
-        return is_refused(request, result) && request->idmap;
+        return is_refused(request, result) && request->front->options.idmap;
     if (owners[0] == owners[count - 1])
         request->cred.uid = owners[0]; /* N1 */
     else
@@ -393,6 +413,12 @@ bool fuse_owner_removes(struct fuse_request *request, int result, const struct c
                         const struct client_place *other)
 {
     return removes(request, result, place, other) || may_have_tried_again(request, result);
+}
+
+int fuse_owner_verdict(const struct fuse_request *request, int result)
+{
+    return result == -EPERM && request->lacks_lookup && request->cred.yields ? -ERR_CROSSED
+                                                                             : result;
 }
 
 void fuse_owner_claim_names(struct fuse_request *request, const struct client_place *place,
@@ -409,8 +435,8 @@ void fuse_owner_makes(struct fuse_request *request, uint32_t mode)
 {
     struct wire_attr dir;
     if (!wire_mode_lends_group(mode) || !is_believed(request) || !get_attr(request, &dir) ||
-        (fuse_idmap_learn(request) && is_outsider(request, dir.gid) &&
-         !can(request, CAP_FSETID, &dir)))
+        (!fuse_is_sure_of_mode(request, request->node, &dir) && fuse_idmap_learn(request) &&
+         is_outsider(request, dir.gid) && !can(request, CAP_FSETID, &dir)))
         return;
     request->groups[0] = dir.gid;
     request->cred.groups = request->groups;

@@ -28,6 +28,9 @@ may_yield bool fuse_owner_stands_in(struct fuse_request *request, int result, ui
 may_yield bool fuse_owner_removes(struct fuse_request *request, int result,
                                   const struct client_place *place,
                                   const struct client_place *other);
+/* The result of such a request, for the kernel. -ERR_CROSSED in place of -EPERM: only a second try
+ * can show that the caller may take the name (sure.c). */
+int fuse_owner_verdict(const struct fuse_request *request, int result);
 /* The request makes an inode with this mode. Servers hear whether the caller is in its group. */
 may_yield void fuse_owner_makes(struct fuse_request *request, uint32_t mode);
 /* The request is judged like an open, and may be its call's last try (again.c). Servers hear of the

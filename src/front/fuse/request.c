@@ -12,7 +12,6 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "client/past.h"
-#include "front/fuse/idmap.h"
 #include "front/fuse/metrics.h"
 #include "front/fuse/share.h"
 #include "front/fuse/shown_ino.h"
@@ -32,7 +31,7 @@ static void forget(struct fuse_front *front, uint64_t node, uint64_t lookups)
     fuse_moved_forgets(front, node, lookups);
     fuse_inode_forget(front, node, lookups);
     fuse_pins_forget(front, node, lookups);
-    fuse_idmap_forget(front, node);
+    fuse_sure_forget(front, node, lookups);
 }
 
 static int op_forget(struct fuse_request *request)
@@ -276,7 +275,7 @@ int fuse_reply_node(struct fuse_request *request, const struct wire_attr *attr, 
         *fuse_named_ns(request->front, attr->ino) = env_now_ns();
     fuse_inode_told(request->front, node, attr, 1);
     fuse_pins_told(request->front, node);
-    fuse_idmap_told(request, node, attr);
+    fuse_sure_told(request, node, attr, 1);
     fuse_attr_encode(attr, &entry.attr);
     entry.attr.ino = fuse_shown_ino(request->front, attr->ino);
     const int result = fuse_reply(request, &entry, sizeof entry);
@@ -336,7 +335,7 @@ void fuse_entry_encode(struct fuse_request *request, const struct wire_attr *att
         name_ns = 0; /* D1 in inodes.c */
     fuse_inode_told(request->front, attr->ino, attr, 1);
     fuse_pins_told(request->front, attr->ino);
-    fuse_idmap_told(request, attr->ino, attr);
+    fuse_sure_told(request, attr->ino, attr, 1);
     *ret_entry = (struct fuse_entry_out){.nodeid = fuse_node_of(request->front, attr->ino)};
     client_past_hold(client, attr->ino);
     *fuse_named_ns(request->front, attr->ino) = env_now_ns();
@@ -359,7 +358,7 @@ void fuse_attr_out_encode(struct fuse_request *request, const struct wire_attr *
     duration_encode(fuse_keep_attr_ns(request, attr), &ret_attr->attr_valid,
                     &ret_attr->attr_valid_nsec);
     fuse_inode_told(request->front, request->node, attr, 0);
-    fuse_idmap_told(request, request->node, attr);
+    fuse_sure_told(request, request->node, attr, 0);
     fuse_attr_encode(attr, &ret_attr->attr);
     ret_attr->attr.ino = fuse_shown_ino(request->front, attr->ino);
     (void)client_told(client, attr, request->begun_ns);

@@ -18,6 +18,9 @@
  * To learn the size that the kernel has, it opens the file and calls statx(2) with a flag that
  * forbids a question to us (short_read.c).
  *
+ * To bring attributes that Linux cannot drop, it sets a time of access that we ignore (sure.c).
+ * A watch of inotify gets IN_ACCESS for that. Such a visit goes only by a handle.
+ *
  * Handles need CAP_DAC_READ_SEARCH. Without it, the notifier finds a file by a secret name in the
  * root of the mount. It cannot find a directory so: the kernel would move it to that name.
  *
@@ -37,7 +40,6 @@
  * Limits. The notifier goes by a path. It does not get to the file if all mounts of the root are
  * covered or detached, or if its user may not search the root. */
 #include "front/fuse/visit.h"
-#include "front/fuse/idmap.h"
 #include "front/fuse/root.h"
 #include "front/fuse/tail.h"
 
@@ -69,6 +71,7 @@ struct fuse_visit {
     bool ended;
     bool peeks;
     bool by_handle;                 /* only */
+    uint64_t set;                   /* the node that is to get a SETATTR; or 0 */
     const struct client_file *file; /* of a READ, while that waits for the visit (short_read.c) */
     uint64_t end;                   /* the greatest size that it may bring */
     int64_t size;                   /* that it has peeked at; negative: none */
@@ -95,11 +98,14 @@ static may_yield void call_fiber(void *arg)
     struct fuse_visit *visit = arg;
     struct fuse_device *device = visit->front->devices[0];
     const struct fuse_errand errand = {
-        .node = visit->dir ? visit->dir : visit->ino,
+        .node = visit->set   ? fuse_node_of(visit->front, visit->set)
+                : visit->dir ? visit->dir
+                             : visit->ino,
         .handle = visit->handle,
         .name = visit->dir || visit->by_handle ? NULL : name_of(visit),
         .attribute = visit->locks ? visit->attribute : NULL,
         .peeks = visit->peeks,
+        .sets = visit->set != 0,
     };
     visit->size = device->visit ? device->visit(device, &errand) : -1;
     list_remove(&visit->link);
@@ -295,6 +301,31 @@ int fuse_visit_removed(struct fuse_front *front, uint64_t ino)
     return result;
 }
 
+/* It has no inode, so it takes no name from other visits, and they do not wait for it. */
+void fuse_visit_set(struct fuse_front *front, uint64_t node)
+{
+    struct fuse_visit *visit = visit_new(front, 0, false);
+    visit->set = node;
+    visit->by_handle = true;
+    visit->arrived = true; /* no request is its own */
+    put(visit);
+}
+
+bool fuse_visit_await_set(struct fuse_front *front, uint64_t node, uint64_t deadline_ns)
+{
+    struct fuse_visit *visit, *last = NULL;
+    list_for_each (visit, &front->visits, link) {
+        if (visit->set == node)
+            last = visit;
+    }
+    if (!last)
+        return false;
+    last->refs++;
+    await(last, &last->ended, deadline_ns);
+    put(last);
+    return true;
+}
+
 /* It takes no lock, but is named like a visit that does: the holder's name may be in use by an
  * earlier visit, which waits for the READ (V5). The caller puts it. */
 static may_yield struct fuse_visit *visit_for_read(struct fuse_front *front,
@@ -411,7 +442,7 @@ static may_yield int reply_file(struct fuse_request *request, struct wire_attr *
     else
         fuse_forget_attr(request, attr->ino);
     fuse_pins_told(request->front, attr->ino);
-    fuse_idmap_told(request, attr->ino, attr);
+    fuse_sure_told(request, attr->ino, attr, 1);
     fuse_attr_encode(attr, &entry.attr);
     entry.attr.ino = fuse_shown_ino(request->front, attr->ino);
     return fuse_reply(request, &entry, sizeof entry);

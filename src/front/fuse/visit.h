@@ -34,6 +34,10 @@ may_yield must_check int fuse_visit_dir(struct fuse_front *front, uint64_t node,
 /* Outside of requests: have the kernel see that the inode has no links, so that no watch of inotify
  * keeps it. Errors of fuse_visit_look. */
 may_yield must_check int fuse_visit_removed(struct fuse_front *front, uint64_t ino);
+/* Have the notifier make the kernel send a SETATTR of the node that sets nothing. */
+void fuse_visit_set(struct fuse_front *front, uint64_t node);
+/* Wait for the end of the last such visit, or until the deadline. False: none is under way. */
+may_yield bool fuse_visit_await_set(struct fuse_front *front, uint64_t node, uint64_t deadline_ns);
 /* For a READ that has pages of the file locked: the size that the kernel has. Errors as for
  * fuse_visit_lock. */
 may_yield must_check int fuse_visit_size(struct fuse_front *front, const struct client_file *file,
