@@ -576,7 +576,7 @@ def disarming(a, b):
     os.close(fd)
 
 
-def entitled(a, b, names_callers=True):
+def entitled(a, b):
     """Servers know neither capabilities nor further groups. Who has them gets his way."""
     def mode():
         return os.stat(path).st_mode & 0o7777
@@ -599,8 +599,7 @@ def entitled(a, b, names_callers=True):
     check(outcome(lambda: become(STRANGER, [], CAP_CHOWN | CAP_FOWNER), lambda: os.chown(path, 8, 8)) == "ok" and mode() == 0o755,
           "CAP_CHOWN, for a set-id program")
     os.chmod(path, 0o4755)
-    check(not names_callers or
-          (outcome(lambda: become(STRANGER, [], CAP_CHOWN), lambda: os.chown(path, -1, 9)) == "EPERM" and mode() == 0o4755),
+    check(outcome(lambda: become(STRANGER, [], CAP_CHOWN), lambda: os.chown(path, -1, 9)) == "EPERM" and mode() == 0o4755,
           "CAP_CHOWN alone changes no mode")
     os.chmod(path, 0o2644)
     check(outcome(lambda: become(STRANGER, [], CAP_CHOWN | CAP_FOWNER | CAP_FSETID), lambda: os.chown(path, 9, -1)) == "ok" and
@@ -846,7 +845,7 @@ def test():
                 os.mkdir(f"{unnamed}/idmap", 0o755)
                 former_owners(f"{unnamed}/idmap", f"{other}/idmap")
                 sticky(f"{unnamed}/idmap", f"{other}/idmap")
-                entitled(f"{unnamed}/idmap", f"{other}/idmap", names_callers=False)
+                entitled(f"{unnamed}/idmap", f"{other}/idmap")
                 disturbed(f"{other}/idmap", f"{unnamed}/idmap")
             judged_once(demo, "idmap,nodelegate")
         shared_writes(demo.mnt, other)

@@ -263,12 +263,22 @@ static bool is_touch(const struct client_setattr *set)
     return set->valid == (META_SET_ATIME_NOW | META_SET_MTIME_NOW);
 }
 
-/* The kernel has judged by the true owner. Is there more to see, and does Linux tell enough? */
+static bool is_disarming_chown(const struct client_setattr *set)
+{
+    return (set->valid & (META_SET_UID | META_SET_GID)) && (set->valid & CLIENT_KILL_PRIV);
+}
+
+/* The kernel has judged by the true owner. Is there more to see, and does Linux tell enough?
+ * An overlay's chown is made by a thread without CAP_CHOWN. */
 static may_yield bool is_in_doubt(struct fuse_request *request, const struct client_setattr *set)
 {
     struct wire_attr attr;
-    return request->cred.as_owner && is_touch(set) && get_attr(request, &attr) &&
-           !fuse_is_sure_of_mode(request, request->node, &attr) && fuse_idmap_tells(request);
+    if (!request->cred.as_owner || !get_attr(request, &attr))
+        return false;
+    if (is_touch(set))
+        return !fuse_is_sure_of_mode(request, request->node, &attr) && fuse_idmap_tells(request);
+    return is_disarming_chown(set) && (attr.mode & (S_ISUID | S_ISGID)) &&
+           fuse_idmap_tells(request) && can(request, CAP_CHOWN, &attr);
 }
 
 int fuse_owner_claim_set(struct fuse_request *request, const struct client_setattr *set)
@@ -280,9 +290,8 @@ int fuse_owner_claim_set(struct fuse_request *request, const struct client_setat
         claim_group(request, &attr);
     if (client_work_has_sent(RPC_SETATTR, request->head.nodeid))
         return 0; /* N5 */
-    if ((set->valid & (META_SET_UID | META_SET_GID)) && (set->valid & CLIENT_KILL_PRIV) &&
-        get_attr(request, &attr) && client_mode_disarmed(set, &attr) != attr.mode &&
-        is_stranger(request, &attr))
+    if (is_disarming_chown(set) && get_attr(request, &attr) &&
+        client_mode_disarmed(set, &attr) != attr.mode && is_stranger(request, &attr))
         return -EPERM; /* it would change the mode, too */
     if (is_touch(set) && get_attr(request, &attr) && is_stranger(request, &attr) &&
         is_denied(request, &attr, W_OK))
