@@ -544,6 +544,18 @@ def sticky(a, b):
                   lambda: (os.rename(f"{a}/sticky/one", f"{a}/sticky/two"), os.unlink(f"{a}/sticky/three"))) == "ok", "CAP_FOWNER")
 
 
+def trashed(demo):
+    """The trash names who has removed a file, though he has needed a capability."""
+    demo.claudefs("volume", "create", "/trashed")
+    demo.claudefs("volume", "set", "/trashed", "trash=1h")
+    os.chmod(f"{demo.mnt}/trashed", 0o1777)
+    put(f"{demo.mnt}/trashed/file", "x")
+    os.chown(f"{demo.mnt}/trashed/file", MEMBER, MEMBER)
+    said = outcome(lambda: become(STRANGER, [], CAP_FOWNER), lambda: os.unlink(f"{demo.mnt}/trashed/file"))
+    listed = demo.claudefs("trash", "ls", "/trashed")
+    check(said == "ok" and str(STRANGER) in listed.split(), f"{said}: {listed}")
+
+
 def disarming(a, b):
     """Who takes set-id bits away does not undo a chmod. Capabilities go, though his kernel has not seen them."""
     def root():
@@ -831,6 +843,7 @@ def test():
         owners(demo.mnt, other)
         former_owners(demo.mnt, other)
         sticky(demo.mnt, other)
+        trashed(demo)
         disarming(demo.mnt, other)
         entitled(demo.mnt, other)
         overlaid(demo)

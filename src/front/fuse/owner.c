@@ -394,6 +394,11 @@ static may_yield bool removes(struct fuse_request *request, int result,
     bool is_foreign = false;
     if (is_refused(request, result) && withdraws(request))
         return true;
+    if (is_refused(request, result) && !request->front->options.idmap &&
+        can(request, CAP_FOWNER, NULL)) {
+        request->cred.as_owner = false; /* no owner matters, and the trash is to name him */
+        return true;
+    }
     for (uint32_t i = 0; i < 2 && places[i] && is_refused(request, result); i++) {
         struct wire_attr dir, attr;
         if (client_getattr(client, &request->cred, places[i]->dir, &dir) < 0)
