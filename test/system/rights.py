@@ -4,6 +4,7 @@ import concurrent.futures
 import ctypes
 import errno
 import itertools
+import mmap
 import multiprocessing
 import os
 import select
@@ -588,6 +589,23 @@ def disarming(a, b):
     os.close(fd)
 
 
+def narrow(a):
+    """A 32-bit program's chown of nobody takes set-id bits away, too."""
+    def fchown32():
+        code = mmap.mmap(-1, mmap.PAGESIZE, prot=mmap.PROT_READ | mmap.PROT_WRITE | mmap.PROT_EXEC)
+        code.write(bytes.fromhex("53 89fb b8cf000000 b9ffffffff baffffffff cd80 5b c3"))  # call 207 by int 0x80
+        call = ctypes.CFUNCTYPE(ctypes.c_int, ctypes.c_int)(ctypes.addressof(ctypes.c_char.from_buffer(code)))
+        os._exit(call(os.open(f"{a}/narrow", os.O_RDONLY)) != 0)
+    if os.uname().machine != "x86_64":
+        return
+    put(f"{a}/narrow", "x", 0o4755)
+    caller = multiprocessing.Process(target=fchown32)
+    caller.start()
+    caller.join()
+    check(caller.exitcode == -signal.SIGSEGV or  # the kernel runs no such programs
+          (caller.exitcode == 0 and os.stat(f"{a}/narrow").st_mode & 0o7777 == 0o755), "fchown32 has left the set-user-id bit")
+
+
 def entitled(a, b):
     """Servers know neither capabilities nor further groups. Who has them gets his way."""
     def mode():
@@ -845,6 +863,7 @@ def test():
         sticky(demo.mnt, other)
         trashed(demo)
         disarming(demo.mnt, other)
+        narrow(demo.mnt)
         entitled(demo.mnt, other)
         overlaid(demo)
         judged_once(demo, "nodelegate")

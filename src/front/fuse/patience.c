@@ -292,11 +292,16 @@ bool fuse_caller_may_chown(const struct fuse_request *request)
 {
     static const long calls[] = {
 #ifdef SYS_chown
-        SYS_chown,
-        SYS_lchown,
+        SYS_chown, SYS_lchown,
 #endif
-        SYS_fchown,
-        SYS_fchownat,
+        SYS_fchown, SYS_fchownat,
+#ifdef __x86_64__
+        /* Those of i386. No 64-bit call with such a number sends a SETATTR. */
+        212, /* chown32 */
+        198, /* lchown32 */
+        207, /* fchown32 */
+        298, /* fchownat */
+#endif
     };
     const long number = fuse_caller_call(request);
     return number < 0 || is_among(number, calls, ARRAY_COUNT(calls));
