@@ -127,16 +127,19 @@ def busy_inodes(a, b):
         try:
             for busy in programs:
                 busy.stdout.readline()
-            wrong = 0
+            wrong = slow = 0
             for mode in (0o711, 0o755) * ROUNDS:
                 os.chmod(f"{b}/{name}", mode)
+                began = time.monotonic()
                 wrong += may_read(f"{a}/{name}") != (mode == 0o755)
+                slow += time.monotonic() - began > 0.9  # a visit is given up after a second
             check(all(busy.poll() is None for busy in programs), "the other programs are still at work")
         finally:
             for busy in programs:
                 busy.kill()
                 busy.communicate()
         check(wrong == 0, f"{name}: {wrong} of {2 * ROUNDS} checks went by the old mode")
+        check(slow < ROUNDS / 10, f"{name}: {slow} of {2 * ROUNDS} checks took a second")
 
 
 def changed_twice(a, b, count=50):

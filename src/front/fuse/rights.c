@@ -76,19 +76,11 @@ static may_yield int visit_twice(struct fuse_request *request)
     return result;
 }
 
-/* R2 */
-static bool may_be_visitor(const struct fuse_request *request)
-{
-    const struct fuse_device *device = request->device;
-    return request->node == client_root(request->front->client) && device->may_be_visitor &&
-           device->may_be_visitor(request);
-}
-
 void fuse_rights_bring(struct fuse_request *request, const struct wire_attr *attr)
 {
     fuse_rights_note(request->front, request->node, attr);
     struct fuse_rights *rights = rights_of(request->front, request->node);
-    if (!rights || !rights->needs_visit || may_be_visitor(request))
+    if (!rights || !rights->needs_visit || fuse_visit_may_enter(request)) /* R2 */
         return;
     const uint64_t new_ns = rights->new_ns;
     const int result = visit_twice(request);
