@@ -25,7 +25,8 @@
  *     all parts of an asynchronous write at once, and only some of them have to wait for /proc.
  * W6. The kernel has only FUSE_BACKGROUND_MAX reads of pages, writebacks and RELEASEs under way.
  *     Others wait there, and we do not know since when. If all these places were taken and no
- *     server answers, the next ones have waited with the vain ones.
+ *     server answers, the next ones have waited with the vain ones. A write(2) is never held back.
+ *     A writeback counts so only for HELD_NS after the first vain one, because its bytes are lost.
  *
  * Limits. Tables of fixed size: who is displaced waits anew. Signals of programs that the mount's
  * process cannot see (another world of process numbers) are looked at as harmless ones.
@@ -50,6 +51,7 @@
 #include "map/map.h"
 
 #define AFTER_NS  (200 * NS_PER_MS)
+#define HELD_NS   NS_PER_S
 #define LEAST_NS  (50 * NS_PER_MS)
 #define ASLEEP_NS (10 * NS_PER_MS) /* on a busy machine; all pauses are twice that */
 
@@ -78,6 +80,16 @@ bool fuse_may_be_background(const struct fuse_request *request)
            opcode == FUSE_RELEASEDIR;
 }
 
+bool fuse_is_writeback(const struct fuse_request *request)
+{
+    struct reader args = request->args;
+    struct fuse_write_in in;
+    if (request->head.opcode != FUSE_WRITE)
+        return false;
+    reader_copy(&args, &in, sizeof in);
+    return reader_ok(&args) && (in.write_flags & FUSE_WRITE_CACHE);
+}
+
 bool fuse_is_of_df(const struct fuse_request *request)
 {
     const uint32_t opcode = request->head.opcode;
@@ -94,10 +106,14 @@ static uint64_t first_ns(const struct fuse_request *request)
     const uint64_t from_ns = request->begun_ns;
     const uint64_t own_ns = MIN(since_ns(row_of(waits->threads, thread), thread, from_ns),
                                 since_ns(row_of(waits->inodes, inode), inode, from_ns));
-    if (fuse_may_be_background(request) &&
-        (client_is_silent(client) || !map_client_view(client_map(client)))) /* W6 */
-        return MIN(own_ns, since_ns(&waits->background, KERNEL, from_ns));
-    return own_ns;
+    if (!fuse_may_be_background(request) ||
+        (!client_is_silent(client) && map_client_view(client_map(client))))
+        return own_ns;
+    const uint64_t crowd_ns = since_ns(&waits->background, KERNEL, from_ns); /* W6 */
+    const uint64_t held_ns = crowd_ns + client_options_of(client)->io_timeout_ns + HELD_NS;
+    const bool was_held =
+        request->head.opcode != FUSE_WRITE || (fuse_is_writeback(request) && from_ns < held_ns);
+    return was_held ? MIN(own_ns, crowd_ns) : own_ns;
 }
 
 void fuse_patience_begin(struct fuse_request *request)

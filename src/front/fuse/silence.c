@@ -103,16 +103,6 @@ static bool waits_anew(const struct fuse_request *request)
     return opcode == FUSE_RELEASE || opcode == FUSE_RELEASEDIR || fuse_is_of_df(request);
 }
 
-static bool is_writeback(const struct fuse_request *request)
-{
-    struct reader args = request->args;
-    struct fuse_write_in in;
-    if (request->head.opcode != FUSE_WRITE)
-        return false;
-    reader_copy(&args, &in, sizeof in);
-    return reader_ok(&args) && (in.write_flags & FUSE_WRITE_CACHE);
-}
-
 void fuse_silence_before_df(struct fuse_front *front)
 {
     struct map_client *map = client_map(front->client);
@@ -130,7 +120,7 @@ uint64_t fuse_silence_await(struct fuse_request *request)
     const uint64_t timeout_ns = client_options_of(front->client)->io_timeout_ns;
     const bool locks = fuse_row(request->head.opcode)->kind == FUSE_WAITS;
     const uint64_t proof_ns =
-        locks || is_writeback(request) ? timeout_ns : MIN(REACH_NS, timeout_ns); /* S5, S2 */
+        locks || fuse_is_writeback(request) ? timeout_ns : MIN(REACH_NS, timeout_ns); /* S5, S2 */
     if (waits_anew(request))
         return front->resumed_ns;
     if (!locks && front->resumed_ns < request->since_ns + timeout_ns / YOUNG_PARTS)
