@@ -7,6 +7,7 @@
 #include "meta/op.h"
 #include "meta/open.h"
 #include "meta/range_row.h"
+#include "meta/recall.h"
 
 enum { OWNERS_MAX = 4096, BLOCKERS_MAX = 16, KIN_MAX = 8 };
 
@@ -277,7 +278,8 @@ static may_yield void ask_holder(struct meta_op *op, const struct range_owner *h
     rpc_call_fini(&call);
 }
 
-/* Theory in client/closing.c. A silent holder stays. */
+/* Theory in client/closing.c. A silent holder stays. One whose process is being replaced is asked
+ * again. */
 static may_yield uint32_t ask_closed(struct meta_op *op, const struct range_owner *holder)
 {
     const struct wire_lock_call_req req = {
@@ -285,12 +287,16 @@ static may_yield uint32_t ask_closed(struct meta_op *op, const struct range_owne
         .owner = holder->id,
         .flags = LOCK_CALL_CLOSED | (holder->flock ? LOCK_CALL_FLOCK : 0),
     };
-    struct rpc_call call = {
-        .type = RPC_LOCK_CALL, .body = &req, .deadline_ns = env_now_ns() + LOCK_CLOSED_NS};
+    const uint64_t deadline_ns = env_now_ns() + LOCK_CLOSED_NS;
+    int result;
     if (holder->lasts)
         return HOLDERS_STAY; /* NFS clients wait for their closes */
-    const int result = rpc_call_session(op->service->rpc, holder->session, &call);
-    rpc_call_fini(&call);
+    do {
+        struct rpc_call call = {.type = RPC_LOCK_CALL, .body = &req, .deadline_ns = deadline_ns};
+        result = rpc_call_session(op->service->rpc, holder->session, &call);
+        rpc_call_fini(&call);
+    } while (result == -ERR_CONN_LOST &&
+             recall_awaits_return(op->mg, holder->session, deadline_ns));
     return result == -ENOENT ? HOLDERS_GONE : result == -EAGAIN ? HOLDERS_LEAVE : HOLDERS_STAY;
 }
 

@@ -4,7 +4,8 @@
  * All clients concerned are told at once. A client that answers has done what was asked. One that
  * does not is waited out: what it was granted ends by its own clock within META_LEASE_NS, and here
  * LEASE_MARGIN_NS later. For a client without a connection, that time began when it lost the last
- * one: so a dead mount costs one wait, not one for each of its files.
+ * one: so a dead mount costs one wait, not one for each of its files. If its next process connects
+ * before that, it is asked.
  *
  * Clients forget names only while nobody changes names in that directory. Two clients that do may
  * wait for each other: each change waits until the other client has forgotten the old name. The
@@ -132,6 +133,33 @@ static may_yield void tell_all(struct meta_group *mg, const struct recalls *reca
     }
 }
 
+/* tell_all, and wait until those who have not answered can do no harm. One without a connection may
+ * get a new process meanwhile, and is asked again. The order of the recalls changes. */
+static may_yield void tell_or_outwait(struct meta_group *mg, const struct recalls *recalls,
+                                      const struct wire_recall_req *what, struct slice name)
+{
+    struct recalls away = *recalls;
+    uint64_t until_ns = 0;
+    while (away.count > 0) {
+        tell_all(mg, &away, what, name);
+        const uint32_t told = away.count;
+        away.count = 0;
+        for (uint32_t i = 0; i < told; i++) {
+            const struct recall recall = away.all[i];
+            if (recall.status != -ERR_CONN_LOST || env_now_ns() + AWAY_NS >= recall.until_ns)
+                continue;
+            away.all[i] = away.all[away.count];
+            away.all[away.count++] = recall;
+        }
+        if (away.count > 0)
+            fiber_sleep(AWAY_NS);
+    }
+    for (uint32_t i = 0; i < recalls->count; i++)
+        until_ns = MAX(until_ns, recalls->all[i].until_ns);
+    if (env_now_ns() < until_ns)
+        fiber_sleep_until(until_ns);
+}
+
 /* ---- leases ------------------------------------------------------------------------------ */
 
 static bool item_is_kept(const struct meta_group *mg, const struct lease_item *item, uint64_t but)
@@ -198,15 +226,11 @@ static may_yield void recall_item(struct meta_group *mg, const struct lease_item
             RECALL_LEASE | (item->data ? RECALL_PAGES : 0) | (item->is_read ? RECALL_READS : 0),
     };
     struct recalls recalls = {0};
-    uint64_t began_ns = env_now_ns(), until_ns = 0;
+    const uint64_t began_ns = env_now_ns();
     find_holders(mg, item, but, &recalls);
     if (item->data)
         find_openers(mg, item->ino, but, META_PAGES, &recalls);
-    tell_all(mg, &recalls, &what, item->name);
-    for (uint32_t i = 0; i < recalls.count; i++)
-        until_ns = MAX(until_ns, recalls.all[i].until_ns);
-    if (env_now_ns() < until_ns)
-        fiber_sleep_until(until_ns);
+    tell_or_outwait(mg, &recalls, &what, item->name);
     for (uint32_t i = 0; i < recalls.count && item->data && !mg->dead; i++)
         meta_open_pages_gone(mg, item->ino, recalls.all[i].session, began_ns);
     mem_free(recalls.all);
@@ -232,9 +256,7 @@ void recall_reads(struct meta_group *mg, uint64_t ino, const struct lease_holder
 {
     const struct wire_recall_req what = {.ino = ino, .flags = RECALL_READS};
     struct recall recall = {.session = reader->session, .until_ns = reader->until_ns};
-    tell_all(mg, &(struct recalls){&recall, 1, 1}, &what, (struct slice){0});
-    if (env_now_ns() < recall.until_ns)
-        fiber_sleep_until(recall.until_ns);
+    tell_or_outwait(mg, &(struct recalls){&recall, 1, 1}, &what, (struct slice){0});
 }
 
 /* ---- recalls of leases, and who waits for them ------------------------------------------- */
@@ -458,6 +480,15 @@ static bool is_gone(const struct meta_group *mg, uint64_t session, bool *ret_nev
     const struct meta_leaver *leaver = &mg->service->leavers[hash_u64(session) % META_LEAVERS];
     *ret_never = leaver->session != session;
     return *ret_never || env_now_ns() >= leaver->at_ns + TERM_NS;
+}
+
+bool recall_awaits_return(struct meta_group *mg, uint64_t session, uint64_t deadline_ns)
+{
+    bool never;
+    if (is_gone(mg, session, &never) || env_now_ns() + AWAY_NS >= deadline_ns)
+        return false;
+    fiber_sleep(AWAY_NS);
+    return true;
 }
 
 /* A mount whose process is being replaced is asked again. If a client does not answer in time, its

@@ -42,6 +42,10 @@ may_yield must_check int recall_writers(struct meta_group *mg, const struct leas
 may_yield must_check bool recall_is_in_use(struct meta_group *mg, uint64_t ino, uint64_t but,
                                            uint32_t access);
 
+/* A message to the session has found no connection. Wait a moment, if its next process may come by
+ * the deadline. False: it may not. */
+may_yield bool recall_awaits_return(struct meta_group *mg, uint64_t session, uint64_t deadline_ns);
+
 /* The session is granted something that a fence has to take away. An earlier fence does not. */
 void recall_unfence(struct meta_service *service, uint64_t session);
 
