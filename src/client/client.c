@@ -83,6 +83,9 @@
 #include "base/mem.h"
 #include "map/rights.h"
 
+#define END_NS   (2 * NS_PER_S) /* client_flush_all */
+#define LEAVE_NS NS_PER_S       /* client_leave */
+
 static may_yield void map_fiber(void *arg)
 {
     struct client *client = arg;
@@ -269,7 +272,7 @@ static may_yield void flush_all_fiber(void *arg)
 
 void client_flush_all(struct client *client)
 {
-    uint64_t deadline_ns = env_now_ns() + CLIENT_END_NS;
+    uint64_t deadline_ns = env_now_ns() + END_NS;
     if (lazy_find(client) || writer_find(client)) {
         struct flush_all *flush = mem_zalloc(sizeof *flush);
         flush->client = client;
@@ -310,7 +313,7 @@ static may_yield int leave_group(void *context, uint32_t group)
 
 void client_leave(struct client *client)
 {
-    struct leaving leaving = {client, env_now_ns() + CLIENT_LEAVE_NS};
+    struct leaving leaving = {client, env_now_ns() + LEAVE_NS};
     (void)gather_each(MAP_GROUPS_MAX + 1, (struct gather_width){"client-leave", GIVERS},
                       leave_group, &leaving); /* it has no errors */
     pins_leave(client, leaving.deadline_ns);

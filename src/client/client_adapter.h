@@ -87,9 +87,14 @@ bool client_is_latched(struct client *client, uint64_t ino);
 /* Can programs store into mapped pages, and is the write lease ours alone, and not wanted? */
 bool client_stores_alone(struct client *client, uint64_t ino);
 /* For an adapter that hears of closes late. Before others are refused a lock or an open because of
- * a file that is open here, fn is called with the context of client_on_forget. It returns when each
- * file of the inode that programs had closed by then has been released, or at the deadline. */
-typedef may_yield void (*client_closes_fn)(void *context, uint64_t ino, uint64_t deadline_ns);
+ * a file that is open here, fn is called with the context of client_on_forget. It returns true when
+ * all such files that programs had closed by then are released. False: the deadline. */
+struct client_closing {
+    uint64_t ino;
+    uint64_t open_id; /* as in client_opened; 0: any file of the inode */
+    uint64_t deadline_ns;
+};
+typedef may_yield bool (*client_closes_fn)(void *context, const struct client_closing *closing);
 void client_on_closes(struct client *client, client_closes_fn fn);
 /* What a file was opened for, by an adapter that says so; counted until it is released. */
 enum client_use {

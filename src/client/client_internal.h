@@ -41,8 +41,6 @@ enum {
 #define CLIENT_SILENT_NS      (50 * NS_PER_MS)  /* and of both if no server answers */
 #define CLIENT_OPTIONAL_NS    (250 * NS_PER_MS)
 #define CLIENT_DUTY_NS        (30 * NS_PER_S)
-#define CLIENT_END_NS         (2 * NS_PER_S) /* client_flush_all */
-#define CLIENT_LEAVE_NS       NS_PER_S       /* client_leave */
 
 struct client {
     struct rpc *rpc;
@@ -164,6 +162,7 @@ struct client_inode {
     uint32_t no_times_files; /* of those for writing: client_file_no_times */
     uint32_t viewing_files;  /* that programs can map, and cannot store into; also for direct I/O */
     uint32_t running_files;  /* open with META_EXECS */
+    uint32_t busy_files;     /* open with META_WRITES and META_BY_PROGRAM */
     uint32_t opens_to_write, opens_to_run; /* under way */
     struct client_held held;
     struct client_behind behind;

@@ -6,28 +6,44 @@
  * the lock.
  *
  * Way. Before a refusal stands, the server asks the holder's client. So it does before F_GETLK
- * reports a lock. That client waits until its adapter has heard of all closes that have happened
+ * reports a lock. Linux tells of each close at once (FLUSH), and of the last use later (RELEASE).
+ * If there has been a FLUSH, that client waits until its adapter has heard of all RELEASEs
  * (front/fuse/releases.c). If the lock then goes, the caller tries again.
  *
  *     LOCK: -EAGAIN --> LOCK_CHASE --> primary --LOCK_CALL_CLOSED--> holder: it has gone --> LOCK
  *
+ * A job that ends may have thousands of files. So while many are released, the caller asks again.
+ *
  * Limits. A refusal takes two more round trips, and LOCK_CLOSED_NS if the holder's mount is silent.
- * A call waits up to ENDING_NS for a lock that is being given back. A close that slow reads hold
- * back for HEAR_NS does not count. */
+ * A call waits up to ENDING_NS for a lock that is being given back. If a busy kernel holds a
+ * RELEASE back for all TURNS, the lock is refused after its end. */
 #include "client/client_internal.h"
 
 #include <string.h>
 
+#include "base/hash.h"
 #include "base/plant.h"
 
 /* If so many more files are closed than opened, the kernel has yet more to tell. */
 enum { BACKLOG = 32 };
-#define HEAR_NS   (100 * NS_PER_MS)
+enum { TURNS = 16 }; /* waits are counted: a deadline could pass while the process gets no CPU */
+#define TURN_NS   (5 * NS_PER_MS)
 #define ENDING_NS (10 * NS_PER_S) /* a holder may have much to send before he unlocks */
 
 void client_on_closes(struct client *client, client_closes_fn fn)
 {
     client->closes = fn;
+}
+
+void client_locks_may_end(const struct client_file *file)
+{
+    const uint64_t ino = file->inode->ino;
+    struct htable_node *node = htable_first(&file->client->locks.lockers, hash_u64(ino));
+    for (; node; node = htable_next(node)) {
+        struct client_locker *locker = container_of(node, struct client_locker, node);
+        if (locker->ino == ino && locker->row->open_id == file->open_id)
+            locker->is_closed = true;
+    }
 }
 
 /* NULL: the owner has no lock. Good until the next yield. */
@@ -38,20 +54,33 @@ static struct client_locker *holder_of(struct client *client, const struct wire_
     return locker && (locker->row->ending || locker_held(locker)->count > 0) ? locker : NULL;
 }
 
+/* A process that is being replaced reads no more requests. files: how many were open at first. */
+static bool has_more_to_hear(const struct client *client, uint32_t files)
+{
+    return client->ends || client->stats.open_files + BACKLOG <= files;
+}
+
 int client_serve_closed(struct client *client, const struct wire_lock_call_req *req)
 {
     const uint32_t files = client->stats.open_files;
-    const uint64_t until_ns = env_now_ns() + HEAR_NS;
-    const struct client_locker *locker;
-    if (client->closes && holder_of(client, req))
-        client->closes(client->forget_context, req->ino, until_ns);
-    while ((locker = holder_of(client, req)) && locker->row->ending && env_now_ns() < until_ns)
-        (void)waitq_wait(&client->locks.ended, until_ns);
-    if (!locker)
-        return -ENOENT;
-    const bool has_backlog =
-        env_now_ns() >= until_ns && client->stats.open_files + BACKLOG <= files;
-    return locker->row->ending || has_backlog ? -EAGAIN : 0;
+    bool has_heard = !client->closes;
+    for (uint32_t turns = 0;; turns++) {
+        const struct client_locker *locker = holder_of(client, req);
+        const uint64_t until_ns = env_now_ns() + TURN_NS;
+        if (!locker)
+            return -ENOENT;
+        if (!locker->row->ending && (has_heard || !locker->is_closed))
+            return 0;
+        if (turns == TURNS)
+            return locker->row->ending || has_more_to_hear(client, files) ? -EAGAIN : 0;
+        if (!locker->row->ending)
+            has_heard =
+                client->closes(client->forget_context,
+                               &(struct client_closing){req->ino, locker->row->open_id, until_ns});
+        while ((locker = holder_of(client, req)) && locker->row->ending &&
+               waitq_wait(&client->locks.ended, until_ns) == 0)
+            continue;
+    }
 }
 
 static may_yield uint32_t ask_holders(struct client *client, const struct wire_meta_req *refused)

@@ -25,8 +25,9 @@ struct client_locker {
     struct fiber_mutex asking; /* one request at a time, so that row says what the server has */
     const struct client_patience *asker; /* of the LOCK that is under way; or NULL */
     uint64_t round;                      /* of the last check */
-    bool orphan;  /* an earlier process has closed the file by which he asked */
-    bool revived; /* a cold start may have brought back what he had given back */
+    bool is_closed; /* a descriptor of the file by which he asked was closed, or may have been */
+    bool orphan;    /* an earlier process has closed the file by which he asked */
+    bool revived;   /* a cold start may have brought back what he had given back */
 };
 
 struct client_lock_wait {

@@ -133,7 +133,7 @@ enum { KEPT_REFUSED = 4 * KEPT_BATCHES * BATCH_STEPS_MAX }; /* more than one fen
 /* An adapter was given an answer about an inode of a delegation (delegation.c). */
 struct kept_told {
     uint64_t ino;
-    uint32_t tick; /* when; 0: never */
+    uint32_t tick; /* when */
     uint32_t group;
 };
 enum { KEPT_TOLD = 1 << 16 };

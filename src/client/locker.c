@@ -261,7 +261,8 @@ void lockers_restore(struct client *client)
         }
         if (row->call.state == KEPT_SENT)
             slot_reserve(&client->meta_slots, row->call.req.meta.slot);
-        locker_add(client, row)->orphan = true;
+        struct client_locker *locker = locker_add(client, row);
+        locker->orphan = locker->is_closed = true;
     }
 }
 

@@ -21,10 +21,9 @@
 #include "base/plant.h"
 
 enum { TELLERS_MAX = 256, GROUP_TELLERS_MAX = 4 };
-/* client_is_in_use counts its sleeps. A deadline could pass while the process gets no CPU. */
-enum { OPEN_TURNS = 40 };
-#define OPEN_TURN_NS (5 * NS_PER_MS)
-#define HEAR_NS      (META_LEASE_NS / 2) /* of closes; the server waits for a whole lease */
+/* client_is_in_use counts its waits. A deadline could pass while the process gets no CPU. */
+enum { TURNS = 40 };
+#define TURN_NS (5 * NS_PER_MS)
 
 struct teller {
     struct client *client;
@@ -40,6 +39,11 @@ uint32_t client_access(const struct client_cred *cred)
 {
     const uint32_t access = cred->access & ACCESS;
     return (access ? access : META_READS | META_WRITES) | (cred->access & META_BY_OWNER);
+}
+
+static bool excludes_runs(const struct client_file *file)
+{
+    return (file->access & META_WRITES) && (file->access & META_BY_PROGRAM);
 }
 
 /* Note where the open is registered, and what it allows. */
@@ -74,6 +78,7 @@ struct client_file *client_file_new(struct client_inode *inode, const struct met
     inode->small_writes = inode->files ? inode->small_writes : 0;
     inode->files++;
     inode->writing_files += (file->access & META_WRITES) != 0;
+    inode->busy_files += excludes_runs(file);
     inode->running_files += (file->access & META_EXECS) != 0;
     if (file->access & META_WRITES)
         client_passes_void(file->client, inode->ino);
@@ -290,22 +295,21 @@ int client_open(struct client *client, const struct client_cred *cred, uint64_t 
  * runs. Nobody knows the inode of a CREATE that is under way, so that is not waited for. */
 bool client_is_in_use(struct client *client, uint64_t ino, bool runs)
 {
-    uint32_t turns = runs ? 2 * OPEN_TURNS : OPEN_TURNS;
+    uint32_t close_turns = TURNS, open_turns = runs ? 2 * TURNS : TURNS;
     bool has_heard = !client->closes;
     const struct client_inode *inode;
     while ((inode = client_inode_find(client, ino)) != NULL) {
-        const bool is_open = runs ? inode->running_files : inode->writing_files;
+        const bool is_open = runs ? inode->running_files : inode->busy_files;
         const bool opens = runs ? inode->opens_to_run : inode->opens_to_write;
-        if (is_open && has_heard)
+        if (is_open && (has_heard || close_turns-- == 0))
             return true;
-        if (is_open) {
-            client->closes(client->forget_context, ino, env_now_ns() + HEAR_NS);
-            has_heard = true;
-        } else if (opens && turns-- > 0) {
-            fiber_sleep(OPEN_TURN_NS);
-        } else {
+        if (is_open)
+            has_heard = client->closes(client->forget_context,
+                                       &(struct client_closing){ino, 0, env_now_ns() + TURN_NS});
+        else if (opens && open_turns-- > 0)
+            fiber_sleep(TURN_NS);
+        else
             break;
-        }
     }
     client->denied_ns[hash_u64(ino) % CLIENT_RECALLS] = env_now_ns();
     return false;
@@ -375,6 +379,7 @@ static may_yield int close_file(struct client_file *file, uint64_t deadline_ns)
     file->closing = true;
     inode->files--;
     inode->writing_files -= (file->access & META_WRITES) != 0;
+    inode->busy_files -= excludes_runs(file);
     inode->running_files -= (file->access & META_EXECS) != 0;
     inode->no_times_files -= file->no_times;
     inode->viewing_files -= is_viewing(file);

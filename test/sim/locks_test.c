@@ -187,12 +187,13 @@ static bool released_late(struct run *run)
 }
 
 /* A kernel tells of a last close some time after it. */
-static may_yield void hear_of_close(void *context, uint64_t ino, uint64_t deadline_ns)
+static may_yield bool hear_of_close(void *context, const struct client_closing *closing)
 {
     struct run *run = context;
     fiber_sleep(10 * NS_PER_MS);
     client_on_closes(run->mounts[0], NULL);
     CHECK(client_release(run->second));
+    return true;
 }
 
 static void closes_fiber(void *arg)
@@ -209,6 +210,7 @@ static void closes_last_fiber(void *arg)
     struct run *run = arg;
     client_on_forget(run->mounts[0], NULL, run);
     client_on_closes(run->mounts[0], hear_of_close);
+    client_locks_may_end(run->second);
     run->done = true;
 }
 

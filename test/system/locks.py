@@ -516,6 +516,23 @@ def test_daemon(paths, keepers):
     two.kill()
 
 
+def test_end_unheard(paths, keepers):
+    """A lock ends with a mapping while the holder's mount has no process."""
+    libc = ctypes.CDLL(None)
+    libc.mmap.restype = ctypes.c_void_p
+    with open(paths[1], "wb") as asker:
+        asker.write(b"x")
+        asker.flush()
+        for upgrade in False, True:
+            with open(paths[0], "rb") as holder:
+                fcntl.flock(holder, fcntl.LOCK_EX)
+                address = libc.mmap(None, 1, mmap.PROT_READ, mmap.MAP_SHARED, holder.fileno(), 0)
+            replace(keepers[0], upgrade)
+            libc.munmap(ctypes.c_void_p(address), 1)
+            same(cluster.error_of(lambda: fcntl.flock(asker, fcntl.LOCK_EX | fcntl.LOCK_NB)), 0, "a lock that has ended")
+            fcntl.flock(asker, fcntl.LOCK_UN)
+
+
 def test_daemons(paths, keepers, seconds=4):
     """No turn is lost while the daemons of both mounts are killed and upgraded all the time."""
     for flock in (False, True):
@@ -635,6 +652,7 @@ def test():
         test_fresh([f"{top}/fresh" for top in both])
         keepers = [demo.keeper_pid(), mount.pid]
         test_daemon([f"{top}/daemon" for top in both], keepers)
+        test_end_unheard([f"{top}/unheard" for top in both], keepers)
         test_daemons([f"{top}/daemons" for top in both], keepers)
         test_sqlite([f"{top}/sqlite" for top in both])
         one, = programs([f"{demo.mnt}/time"])

@@ -358,9 +358,18 @@ def running(demo, one, two, rounds=30):
         subprocess.run([there, "/dev/null"], check=True)
     with open(here, "ab"):
         check(is_busy(subprocess.run, [there, "/dev/null"]), "a program runs while it is open for writing")
+    for flags in os.O_ACCMODE, os.O_RDONLY | os.O_CREAT | os.O_TRUNC:
+        if flags & os.O_CREAT:
+            os.unlink(here)
+        fd = os.open(here, flags, 0o755)
+        shutil.copy(shutil.which("cat"), here)
+        check(not is_busy(subprocess.run, [there, "/dev/null"]), "a descriptor that cannot write keeps a program from running")
+        os.close(fd)
     size = os.path.getsize(here)
     with subprocess.Popen([there], stdin=subprocess.PIPE):
         check(is_busy(open, here, "wb") and is_busy(os.truncate, here, 0), "a running program is written to")
+        check(is_busy(os.open, here, os.O_ACCMODE | os.O_TRUNC), "a running program is cut")
+        os.close(os.open(here, os.O_ACCMODE))  # that neither reads nor writes
         check(os.path.getsize(there) == size, "the refused calls have cut it")
         subprocess.run([here, "/dev/null"], check=True)
     with subprocess.Popen([here], stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0) as program:

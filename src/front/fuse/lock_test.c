@@ -376,11 +376,11 @@ static void release_behind_reads(uint64_t fh, uint64_t read_fh, uint32_t reads)
 
 static bool stays_open(uint64_t fh)
 {
-    const uint64_t ino = client_file_ino(fuse_handle_find(&test.front.handles, fh));
-    const uint64_t deadline_ns = env_now_ns() + NS_PER_S;
-    fuse_releases_await(&test.front, ino, deadline_ns);
-    CHECK(env_now_ns() < deadline_ns);
-    return client_is_open(test.front.client, ino);
+    struct client_opened opened;
+    client_file_opened(fuse_handle_find(&test.front.handles, fh), &opened);
+    const struct client_closing closing = {opened.ino, opened.open_id, env_now_ns() + NS_PER_S};
+    CHECK(fuse_releases_await(&test.front, &closing));
+    return client_is_open(test.front.client, opened.ino);
 }
 
 static void releases_body(void)

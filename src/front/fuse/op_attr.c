@@ -282,7 +282,8 @@ static may_yield void take_truncate(struct fuse_request *request, const struct f
 {
     struct fuse_judged judged = {0};
     const struct client_file *file = in->size == 0 ? fuse_opener_take(request, &judged) : NULL;
-    const bool may_write = file && (client_file_access(file) & META_WRITES);
+    const bool may_write = file && (client_file_access(file) & META_WRITES) &&
+                           (client_file_access(file) & META_BY_PROGRAM);
     const bool opened = file && fuse_caller_call(request) != SYS_truncate;
     if (opened && may_write)
         return;

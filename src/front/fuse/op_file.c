@@ -410,6 +410,9 @@ int fuse_op_flush(struct fuse_request *request)
         fuse_latch_await(request);
         fuse_visit_await(request->front, request->head.nodeid);
     }
+    file = fuse_handle_find(&request->front->handles, in.fh); /* the program may have died */
+    if (file)
+        client_locks_may_end(file);
     return reply_empty(request, result);
 }
 

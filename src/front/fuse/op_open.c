@@ -88,7 +88,8 @@ static may_yield int open_truncate(struct fuse_request *request, struct client_f
     struct client_setattr set = {.valid = META_SET_SIZE, .size = 0};
     struct client_cred cred = request->cred;
     struct wire_attr attr;
-    cred.access = 0; /* the open was judged */
+    /* The open was judged, but only that of a writer has looked for a program that runs. */
+    cred.access = cred.access & META_BY_PROGRAM ? 0 : META_WRITES | META_BY_PROGRAM;
     share_writes(request, client_file_ino(file));
     if (open_flags & FUSE_OPEN_KILL_SUIDGID)
         fuse_caller_disarms(request, &set);
@@ -128,10 +129,10 @@ static uint32_t access_of(uint32_t flags)
         [O_ACCMODE] = META_READS | META_WRITES,
     };
     uint32_t access = flags & FUSE_OPEN_EXEC ? META_EXECS : by_mode[flags & O_ACCMODE];
+    if ((access & (META_WRITES | META_EXECS)) && (flags & O_ACCMODE) != O_ACCMODE)
+        access |= META_BY_PROGRAM; /* only these descriptors exclude others */
     if (flags & O_TRUNC)
         access |= META_WRITES;
-    if (access & (META_WRITES | META_EXECS))
-        access |= META_BY_PROGRAM;
     return flags & O_APPEND ? access | META_APPENDS : access;
 }
 

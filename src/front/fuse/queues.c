@@ -163,7 +163,8 @@ static may_yield int64_t queues_writev(struct fuse_device *device, const struct 
     return head.len;
 }
 
-/* The end of a turn brings what the kernel has put into entries. Q2 */
+/* The end of a turn brings what the kernel has put into entries. But a queue that had no entry at
+ * the call may have kept requests (Q2). */
 static may_yield bool queues_is_empty(struct fuse_device *device)
 {
     struct queues *queues = queues_of(device);

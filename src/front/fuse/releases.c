@@ -15,10 +15,13 @@
  *
  * Invariants.
  * Y1. If both rounds end, each RELEASE has been served whose close came before the question.
- * Y2. Requests that come later are not waited for. So a busy file delays no answer for long.
+ * Y2. A round waits for no request of the file that comes later.
  *
- * Limits. The caller has a deadline. Slow reads may hold a RELEASE back for longer. */
+ * Limits. A busy kernel may never be seen empty. Nor does it say which READs and WRITEs are in the
+ * background, so all count. The caller then gives up after some tries. */
 #include "front/fuse/releases.h"
+
+#include <string.h>
 
 #define LOOK_NS (200 * NS_PER_US) /* what is never answered wakes nobody */
 
@@ -32,35 +35,53 @@ static may_yield bool has_read_all(const struct fuse_front *front)
            front->background_count < FUSE_BACKGROUND_MAX;
 }
 
-/* The file's request that is oldest among those that may be in the background. NULL: none. */
-static const struct fuse_request *oldest_of(const struct fuse_front *front, uint64_t ino)
+/* The arguments of READ and WRITE begin with the handle. A RELEASE has taken its own away. */
+static bool may_keep(const struct fuse_request *request, uint64_t open_id)
+{
+    struct client_opened opened;
+    uint64_t fh = 0;
+    memcpy(&fh, request->buf->data + sizeof request->head,
+           MIN(sizeof fh, request->head.len - sizeof request->head));
+    const struct client_file *file = fuse_handle_find(&request->front->handles, fh);
+    if (!file || open_id == 0)
+        return true;
+    client_file_opened(file, &opened);
+    return opened.open_id == open_id;
+}
+
+/* The oldest request that may keep such a file open. NULL: none. */
+static const struct fuse_request *oldest_of(const struct fuse_front *front,
+                                            const struct client_closing *closing)
 {
     const struct fuse_request *request;
     list_for_each (request, &front->backgrounds, background) {
-        if (request->head.nodeid == ino)
+        if (request->head.nodeid == closing->ino && may_keep(request, closing->open_id))
             return request;
     }
     return NULL;
 }
 
-static may_yield bool round_ends(struct fuse_front *front, uint64_t ino, uint64_t deadline_ns)
+static may_yield bool round_ends(struct fuse_front *front, const struct client_closing *closing)
 {
     while (!has_read_all(front)) {
-        if (env_now_ns() >= deadline_ns)
+        if (env_now_ns() >= closing->deadline_ns)
             return false;
         (void)waitq_wait(&front->idle, env_now_ns() + LOOK_NS);
     }
     const uint64_t read_ns = env_now_ns();
     for (const struct fuse_request *request;
-         (request = oldest_of(front, ino)) && request->begun_ns <= read_ns;) { /* Y2 */
-        if (waitq_wait(&front->idle, deadline_ns) < 0)
+         (request = oldest_of(front, closing)) && request->begun_ns <= read_ns;) { /* Y2 */
+        if (waitq_wait(&front->idle, closing->deadline_ns) < 0)
             return false;
     }
     return true;
 }
 
-void fuse_releases_await(void *context, uint64_t ino, uint64_t deadline_ns)
+bool fuse_releases_await(void *context, const struct client_closing *closing)
 {
-    for (uint32_t round = 0; round < ROUNDS && round_ends(context, ino, deadline_ns); round++)
-        continue;
+    for (uint32_t round = 0; round < ROUNDS; round++) {
+        if (!round_ends(context, closing))
+            return false;
+    }
+    return true;
 }

@@ -7,6 +7,6 @@
 #include "front/fuse/fuse_internal.h"
 
 /* A client_closes_fn. context: the front. */
-may_yield void fuse_releases_await(void *context, uint64_t ino, uint64_t deadline_ns);
+may_yield bool fuse_releases_await(void *context, const struct client_closing *closing);
 
 #endif
