@@ -48,7 +48,7 @@
  * (*rest*). Everybody asks the server then, which costs less than recalls for each change. Only who
  * has the write lease alone still gets one: the changes are his own.
  *
- * The order of all these steps is explored by test/model/lease.pml.
+ * The order of these steps is explored by test/model/lease.pml, but for E3, E6 and E10.
  *
  * Crash cases. Leases are in memory. A new primary does not know those of the last one, so it
  * waits until they have all ended before anybody else changes what they may cover (stranger.c).
