@@ -22,6 +22,8 @@
  * N6. A round waits for the term of a node's lease. So a primary that was cut off all along knows
  *     that by its end, and tells of the orphans again.
  *
+ * The order of these steps is explored by test/model/pins.pml, but for N3 and N4.
+ *
  * Crash cases. The table is in memory. A mount says again that it is a pinner when it has lost a
  * connection, or when a group has a new epoch. The reaper gives it as much time as for open files.
  * The next primary tells of the same orphans again.
