@@ -18,7 +18,8 @@
  * READ that waits for the lease (front/fuse/notify.c), but not around a WRITE that has its page
  * locked. So the model's READ is awaited, and stands for both.
  * Rules. H27 keeps P1, and so do H4 and L10 if A is silent. H26 keeps P2 and P3. L8 keeps P4. H16,
- * H25 and L4 keep P5.
+ * H25 and L4 keep P5. No property here needs the exception in L8 for who hurries, so it has no
+ * planted mistake. It kept P5 while a recall of pages waited for writes, and none does now.
  *
  * Properties.
  *  P1 While B has the lease, A does not believe that it has it.               (Watch)
