@@ -52,10 +52,9 @@ int group_check_object(const struct group_host *host, uint32_t group, struct fil
     return map_view_of_object(view, file, index)->id == group ? 0 : -EINVAL;
 }
 
-uint64_t group_regained_ns(const struct group *group)
+uint64_t group_regained_ns(const struct group_host *host)
 {
-    const struct map_lease *lease = group->host->lease;
-    return map_lease_valid(lease) ? map_lease_regained_ns(lease) : UINT64_MAX;
+    return map_lease_valid(host->lease) ? map_lease_regained_ns(host->lease) : UINT64_MAX;
 }
 
 uint64_t group_wall_ns(const struct group *group)

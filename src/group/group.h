@@ -147,7 +147,7 @@ must_check int group_find_serving(struct group_host *host, enum map_group_kind k
 must_check int group_admit(const struct group_host *host, const struct map_sender *sender);
 /* When this node got its lease back after it had run out; 0: it never has; UINT64_MAX: it has none
  * now. */
-uint64_t group_regained_ns(const struct group *group);
+uint64_t group_regained_ns(const struct group_host *host);
 /* Wall-clock time for what users get to see (map_lease_wall_ns). */
 uint64_t group_wall_ns(const struct group *group);
 uint32_t group_id(const struct group *group);

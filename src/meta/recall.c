@@ -404,7 +404,7 @@ void recall_unfence(struct meta_service *service, uint64_t session)
 static bool was_cut_off(const struct meta_group *mg, uint64_t missed_ns)
 {
     const uint64_t now_ns = env_now_ns(), term_began_ns = now_ns - MIN(now_ns, TERM_NS);
-    if (mg->dead || group_regained_ns(mg->group) > term_began_ns)
+    if (mg->dead || group_regained_ns(mg->service->host) > term_began_ns)
         return true;
     return missed_ns > term_began_ns && map_client_in_touch_ns(mg->service->map) > term_began_ns;
 }

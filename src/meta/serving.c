@@ -261,7 +261,7 @@ int meta_root_make(struct meta_group *mg)
 
 uint64_t meta_grace_end_ns(const struct meta_group *mg)
 {
-    uint64_t regained_ns = group_regained_ns(mg->group);
+    uint64_t regained_ns = group_regained_ns(mg->service->host);
     if (regained_ns == UINT64_MAX)
         return env_now_ns() + META_REOPEN_GRACE_NS;
     return MAX(mg->grace_until_ns, regained_ns ? regained_ns + META_REOPEN_GRACE_NS : 0);
