@@ -373,6 +373,7 @@ X(FUSE_PINS_FORGOTTEN, "front-fuse-pins", 1, "the next daemon misses what the ke
 X(FUSE_PINS_HASTY, "front-fuse-pins", 1, "a lookup brings an inode that was just let go")
 X(META_SMALL_UNTOLD, "sim-pins", 1, "a small file is deleted before mounts hear of it")
 X(META_PINNER_ONCE, "sim-pins", 1, "a mount that is away for a moment hears of no removal")
+X(META_PINNER_FORGOTTEN, "sim-pins", 1, "a pinned inode is deleted after a long outage")
 X(META_PINNED_SHOWN, "sim-pins", 1, "a client with old names changes a removed file")
 X(META_REMOVED_SHOWN, "sim-pins", 1, "a key for one volume hears of removals in others")
 X(FUSE_REMOVED_FILE_STALE, "front-fuse-names", 1, "fstat of a removed file says ESTALE")

@@ -1,8 +1,9 @@
 /* SPDX-License-Identifier: MIT */
 /* The client tells each primary of metadata that it is a pinner (theory in meta/pins.c).
  *
- * A server has that in memory only. It forgets it if our connection is gone for 10 s, and so
- * does one that has restarted. We may not notice a restart, but its groups have new epochs then. */
+ * A server has that in memory only. It forgets it if our connection is gone for 10 s, unless it was
+ * cut off itself (N7). So does one that has restarted. We may not notice a restart, but its groups
+ * have new epochs then. */
 #include "client/client_internal.h"
 
 #include <string.h>

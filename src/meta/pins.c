@@ -21,6 +21,8 @@
  *     old names, and need ESTALE to look them up again (orphan_is_gone).
  * N6. A round waits for the term of a node's lease. So a primary that was cut off all along knows
  *     that by its end, and tells of the orphans again.
+ * N7. A server forgets no pinner while it is cut off, nor in its grace after that. The mount's
+ *     other requests may overtake its next PINNER. N5 would refuse them, also the OPEN of a pin.
  *
  * The order of these steps is explored by test/model/pins.pml, but for N3 and N4.
  *
@@ -53,7 +55,7 @@ struct pinner {
     uint64_t session;
     struct rpc_caller caller;
     uint64_t closed_ns; /* when it has lost its last connection; 0: never */
-    struct timer timer; /* armed then: it stays for as long as its pins */
+    struct timer timer; /* armed then: it stays at least as long as its pins */
 };
 
 struct removed {
@@ -81,7 +83,13 @@ static void pinner_free(struct pinner *pinner)
 static void away_too_long(struct timer *timer)
 {
     struct pinner *pinner = container_of(timer, struct pinner, timer);
-    if (!rpc_has_session(pinner->service->rpc, pinner->session))
+    const uint64_t now_ns = env_now_ns();
+    const uint64_t back_ns = MIN(group_regained_ns(pinner->service->host), now_ns);
+    if (rpc_has_session(pinner->service->rpc, pinner->session))
+        return;
+    if (back_ns != 0 && now_ns < back_ns + META_REOPEN_GRACE_NS && !PLANT(META_PINNER_FORGOTTEN))
+        timer_arm(timer, back_ns + META_REOPEN_GRACE_NS); /* N7 */
+    else
         pinner_free(pinner);
 }
 

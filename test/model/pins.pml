@@ -14,7 +14,7 @@
  * round or a session does not make it so if the primary has been cut off and knows that. A cut that
  * begins in a round may go unnoticed, and counts as silence then. A primary's grace outlasts a
  * round.
- * Rules. N1, N6, I1, I2 and the grace of a primary keep P1. I3 and the sweep keep P2.
+ * Rules. N1, N6, N7, I1, I2 and the grace of a primary keep P1. I3 and the sweep keep P2.
  *
  * Left out.
  *  - Other inodes and volumes (N3, N4). An orphan waits only for its own round.
@@ -45,15 +45,13 @@
  *  wrong: BUG_NO_GRACE MOVES=1
  *  wrong: BUG_EPOCH_UNSEEN MOVES=1
  *  wrong: BUG_TOLD_THOUGH_CUT_OFF CUTS=1
+ *  wrong: BUG_PINNER_FORGOTTEN CUTS=1
  *  wrong: BUG_PRUNED_ONCE
  *  wrong: BUG_COUNT_KEEPS_PIN
  *  wrong: BUG_DEAD_KEEPS_PIN DEATHS=1
  *
- * The code itself breaks P1 in two cases. These lines plant nothing.
- * A cut outlasts the grace of a session. The primary forgets the pinner and its pin, but not that
- * it has told of the orphan. The mount's OPEN overtakes its PINNER, and N5 refuses it.
- *  wrong: CUTS=1 LONG_CUT=1
- * A new mount serves programs before its first PINNER has arrived.
+ * The code itself breaks P1 in one case, so the next line plants nothing. A new mount serves
+ * programs before its first PINNER has arrived (docs/limits.md).
  *  wrong: NEW_MOUNT=1 */
 #ifndef MOUNTS
 #define MOUNTS 1
@@ -81,9 +79,6 @@
 #endif
 #ifndef CUTS
 #define CUTS 0
-#endif
-#ifndef LONG_CUT
-#define LONG_CUT 0
 #endif
 #ifndef NEW_MOUNT
 #define NEW_MOUNT 0
@@ -150,6 +145,11 @@ byte breaks = BREAKS, restarts = RESTARTS, deaths = DEATHS, moves = MOVES, cuts 
 #define EXPIRES 0
 #else
 #define EXPIRES (registered | released)
+#endif
+#ifdef BUG_PINNER_FORGOTTEN
+#define EXCUSED false
+#else
+#define EXCUSED (cut && grace) /* N7. A mount that stays away after the cut is silent. */
 #endif
 #define MAY_MISS (SILENCES || has(dead))
 
@@ -226,11 +226,12 @@ end:
         if :: !grace -> add(silent) :: else fi;
         notice_end() }
 
-    /* away_too_long and session_expired */
-    :: d_step { !has(connected) && has(pinners | EXPIRES) &&
-                (cut -> LONG_CUT && grace : MAY_MISS) ->
+    /* session_expired, and away_too_long. A cut counts as the mount's absence for the first. */
+    :: d_step { !has(connected) && has(EXPIRES) && (grace || (!cut && MAY_MISS)) ->
+        if :: !grace -> add(silent) :: else fi;
+        remove(registered); remove(released) }
+    :: d_step { !has(connected) && has(pinners) && !EXCUSED && (cut -> grace : MAY_MISS) ->
         if :: !cut -> add(silent) :: else fi;
-        if :: has(EXPIRES) -> remove(registered); remove(released) :: else fi;
         remove(pinners) }
 
     /* Faults, and their ends. */

@@ -105,8 +105,7 @@ static void expect_bytes(struct mount *mount, const struct item *item, uint32_t 
     CHECK(client_release(file));
 }
 
-/* All that the mount wants is pinned, and has what it had. */
-static void use(struct mount *mount)
+void use(struct mount *mount)
 {
     struct run *run = mount->run;
     char text[META_SYMLINK_MAX + 1];

@@ -101,6 +101,8 @@ void on(struct run *run, uint32_t index, void (*task)(struct mount *mount));
 /* A task: the mount gets a client, and becomes a pinner. */
 void begin(struct mount *mount);
 void begin_all(struct run *run);
+/* A task: all that the mount wants is pinned, and has what it had. */
+void use(struct mount *mount);
 /* One that has a name, and no inode yet. */
 struct item *item_add(struct run *run, uint64_t dir, enum kind kind);
 void item_known(struct run *run, struct item *item, uint64_t ino);

@@ -367,14 +367,18 @@ static void server_goes(struct run *run)
     see_out(run);
 }
 
+static void isolate_servers(struct run *run, bool isolated)
+{
+    for (uint32_t i = 0; i < NODES; i++)
+        sim_isolate(run->cluster.members[i].sim_node, isolated);
+}
+
 /* Afterwards nothing is cut off. Primaries stay, and have a new grace. */
 static void outage(struct run *run, uint64_t ns)
 {
-    for (uint32_t i = 0; i < NODES; i++)
-        sim_isolate(run->cluster.members[i].sim_node, true);
+    isolate_servers(run, true);
     fiber_sleep(ns);
-    for (uint32_t i = 0; i < NODES; i++)
-        sim_isolate(run->cluster.members[i].sim_node, false);
+    isolate_servers(run, false);
     cluster_cut_off(&run->cluster, run->mounts[0].host, false);
 }
 
@@ -390,6 +394,32 @@ static void network_fails(struct run *run)
         cluster_cut_off(&run->cluster, run->mounts[0].host, true);
         remove_all(run);
         outage(run, GRACE_NS);
+        see_out(run);
+    }
+}
+
+/* N7. An inode is pinned. Then the network fails for longer than a session lasts, and the mount
+ * comes back last. Its requests race with its PINNER, so that happens several times. */
+static void pinned_outage(struct run *run)
+{
+    begin_all(run);
+    for (uint32_t turn = 0; turn < 6; turn++) {
+        run->first = run->count;
+        struct item *item = make(run, CFS_ROOT_INO, SMALL);
+        item->wanted[0] = true;
+        remove_all(run);
+        AWAIT(item->pins[0] != NULL, SOON_NS);
+        fiber_sleep(SOON_NS + sim_random_u64(run->cluster.sim) % NS_PER_S);
+        cluster_cut_off(&run->cluster, run->mounts[0].host, true);
+        isolate_servers(run, true);
+        fiber_sleep(GRACE_NS + NS_PER_S + sim_random_u64(run->cluster.sim) % NS_PER_S);
+        isolate_servers(run, false);
+        cluster_cut_off(&run->cluster, run->mounts[0].host, true);
+        fiber_sleep(2 * TERM_NS);
+        cluster_cut_off(&run->cluster, run->mounts[0].host, false);
+        if (turn % 2)
+            on(run, 0, use);
+        fiber_sleep(GRACE_NS);
         see_out(run);
     }
 }
@@ -564,6 +594,7 @@ static const struct scene scenes[] = {
     {.name = "restart", .play = server_goes, .fault = RESTART},
     {.name = "handover", .play = server_goes, .fault = HAND_OVER},
     {.name = "network fails", .play = network_fails},
+    {.name = "pinned outage", .play = pinned_outage},
     {.name = "split", .play = split},
     {.name = "trash", .play = trash},
     {.name = "cloned", .play = cloned},
