@@ -3,7 +3,10 @@
  *
  * A server has that in memory only. It forgets it if our connection is gone for 10 s, unless it was
  * cut off itself (N7). So does one that has restarted. We may not notice a restart, but its groups
- * have new epochs then. */
+ * have new epochs then.
+ *
+ * Limits. A new mount serves programs before its first PINNER has arrived. A server tells it of no
+ * removal until then. To wait for all servers would delay each start while one of them is down. */
 #include "client/client_internal.h"
 
 #include <string.h>

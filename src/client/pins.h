@@ -9,8 +9,8 @@
 /* Called before servers delete inodes that have lost their last name. inos: uint64_t[], not
  * aligned. An inode stays if it is registered when this returns. Servers wait 1.5 s for that. */
 typedef may_yield void (*client_removed_fn)(void *context, struct slice inos);
-/* Set who is called, and tell the servers. Nobody waits for that: a later request comes later.
- * Only the first call counts. */
+/* Set who is called, and tell the servers. Nobody waits for that, so a later request may
+ * overtake it (Limits in pins.c). Only the first call counts. */
 void client_on_removed(struct client *client, client_removed_fn fn, void *context);
 /* Have an inode stay usable until client_release, even if it is removed. Its server hears of that
  * at once, and nobody waits for the answer: a request that is sent later comes later. */
