@@ -48,13 +48,15 @@
  * (*rest*). Everybody asks the server then, which costs less than recalls for each change. Only who
  * has the write lease alone still gets one: the changes are his own.
  *
- * The order of these steps is explored by test/model/lease.pml, but for E3, E6 and E10.
+ * The order of these steps is explored by test/model/lease.pml. names.pml has the names, E3 and E6.
+ * No model has E10.
  *
  * Crash cases. Leases are in memory. A new primary does not know those of the last one, so it
  * waits until they have all ended before anybody else changes what they may cover (stranger.c).
  *
  * Limits. A lease costs 64 bytes for a second, so does what was told. A rest does for two,
- * and a session that has left or lost its connection for one. */
+ * and a session that has left or lost its connection for one. E6 misses a lease on the old name
+ * that is granted after keep_names in op_rename.c has looked (RACE in names.pml). */
 #include "meta/lease.h"
 
 #include "base/assert.h"

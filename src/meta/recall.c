@@ -9,7 +9,8 @@
  *
  * Clients forget names only while nobody changes names in that directory. Two clients that do may
  * wait for each other: each change waits until the other client has forgotten the old name. The
- * one that can begin anew is then refused, lets go of the directory, and comes again.
+ * one that can begin anew is then refused, lets go of the directory, and comes again. That takes
+ * recalls of names in one directory. test/model/names.pml shows who else waits for a lease's end.
  *
  * A client may have much to send before it gives a write lease back. It answers -ERR_BUSY at least
  * every half second meanwhile, and is asked again. One that has just lost its connection is asked

@@ -13,8 +13,7 @@
  * keep P2. E4 keeps P3. E7, E8 and U3 keep P4.
  *
  * Left out.
- *  - Names. Each one is an item like the attributes. E3, E6 and crossed recalls are about a
- *    kernel's locks on directories, and the model has no such kernel.
+ *  - Names, E3, E6 and crossed recalls. They are in names.pml.
  *  - Locks of rows. They only forbid some of the orders that are explored here.
  *  - E10. It refuses leases for the sake of secrecy, and a refusal cannot break a property.
  *  - lease_away. A recall of a lease waits for the lease's own end. That mark bounds only the waits

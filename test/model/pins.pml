@@ -21,7 +21,7 @@
  *  - Directories, watches and overlays (I4, I5). They are about what a kernel can prune.
  *  - An orphan that gets a name. Its next removal is like the first one, with a new ticket.
  *  - The steps of a deletion (O2 of orphan.c). ESTALE begins with the first one.
- *  - Leases on names (lease.pml). No program gets the inode by a cached name after the removal.
+ *  - Leases on names (names.pml). No program gets the inode by a cached name after the removal.
  *  - Two pins of one mount. They have the same fate, so a second notice shares the first one's pin.
  *  - The orderly end of a mount. It has no programs then, and only spares the waits for a dead one.
  *  - io_timeout. It is much longer than the four waits, so a request is sent until it arrives.
