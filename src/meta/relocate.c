@@ -6,8 +6,12 @@
  *
  * Way. A few objects at a time, from the first one on. The inode's row says how far it has come
  * (struct file_place), and clients learn that with the attributes. For a step, the file's writer
- * gives its lease back, and all others forget the attributes; then servers of
- * data copy among themselves. The old objects stay until the whole file has moved.
+ * gives its lease back. Then servers of data copy among themselves. The old objects stay until the
+ * whole file has moved.
+ *
+ * The mover has no session, so a step recalls no other lease (recall_due). Readers go on with old
+ * attributes (Q3). The old objects are true until somebody writes. A writer learns the place with
+ * his write lease, and that grant recalls the readers.
  *
  *     before      [old 0][old 1][old 2][old 3]          place: before=2
  *     a step      [new 0][new 1][old 2][old 3]          place: copies=3 before=2 moved=2
@@ -31,7 +35,9 @@
  * Crash cases. A step is done again, since the row did not change. So is the cleaning.
  *
  * Limits. A program that writes without a pause waits some 100 ms for each STEP objects. The
- * cluster needs room for both copies of a file while it moves. */
+ * cluster needs room for both copies of a file while it moves. Q3 needs a server of data that
+ * remembers the cut. A new primary may not, and a reader trusts his lease then (read_below in
+ * client/op_read.c). Q3 does not cover the count of a sparse file's blocks (client/holes.c). */
 #include "meta/relocate.h"
 
 #include <sys/stat.h>
@@ -227,8 +233,9 @@ static may_yield int clean(struct meta_op *op, struct txn_inode *inode)
                               env_now_ns() + META_DATA_PATIENCE_NS);
 }
 
-/* The data are changed before the inode's row. So everybody else has to forget the old one first,
- * and nobody gets a lease until the change has happened. -ERR_LEASED: begin anew. */
+/* The data are changed before the inode's row. So nobody gets a lease until the change has
+ * happened. -ERR_LEASED: begin anew. Only a caller with a session gets that, and the mover has
+ * none. */
 static int begin_to_show(struct meta_op *op, struct meta_txn *txn, const struct txn_inode *inode)
 {
     const struct lease_item item = {.ino = inode->ino, .change = inode->row.change, .data = true};

@@ -3,8 +3,8 @@
  * Modelled. One inode, and three mounts. A and B ask for its attributes, A with two questions at
  * once. B and C change it, and each attempt takes a lease for its answer. B's read sets the time of
  * access (READS). A's kernel ignores the recall for a read (NOATIME). C's change shows before it is
- * appended, as a client's RELOCATE does (SHOWS). Another mount has the write lease at first, and
- * gives it up (WRITER).
+ * appended, as a RELOCATE with a session would (SHOWS). Another mount has the write lease at first,
+ * and gives it up (WRITER).
  * Faults. Every message may be late by any time, and may overtake any other. A stops answering, or
  * ends in order (ENDS). The primary changes, and the next one knows of no lease (MOVES).
  * Time. A tick ends each lease that was asked for before it, and each wait of the primary that had
