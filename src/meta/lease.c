@@ -32,6 +32,7 @@
  * E6. A kernel that moves a name keeps it for as long as it might have kept the old one. So whoever
  *     may use the old name gets a lease on the new one with the move, even if that directory rests.
  *     It is on this name alone: a lease on the directory would have all its names recalled again.
+ *     A mount lets its kernel use no later lease on the old name (C6 in front/fuse/changed.c).
  * E7. No rest ends early. Each attempt of a change takes leases for its answer. Without the rest,
  *     two changes in one directory would wait out each other's new leases for ever.
  * E8. Who was told is not told again, also if he recalls the same item meanwhile. Otherwise two
@@ -55,8 +56,7 @@
  * waits until they have all ended before anybody else changes what they may cover (stranger.c).
  *
  * Limits. A lease costs 64 bytes for a second, so does what was told. A rest does for two,
- * and a session that has left or lost its connection for one. E6 misses a lease on the old name
- * that is granted after keep_names in op_rename.c has looked (RACE in names.pml). */
+ * and a session that has left or lost its connection for one. */
 #include "meta/lease.h"
 
 #include "base/assert.h"

@@ -9,7 +9,8 @@
  * Time. A tick ends each lease that was asked for before it, and each wait for a mount (TICKS). A
  * directory rests while names in it are recalled. It may rest at any other time.
  * Rules. A lease on a directory covers each name for itself, and no kernel keeps that a name is
- * absent. These two, E2, E5 and E6 keep P1. E3 and the refusal of a crossed change keep P2.
+ * absent. These two, E2, E5, E6 and C6 of front/fuse/changed.c keep P1. E3 and the refusal of a
+ * crossed change keep P2.
  *
  * Left out.
  *  - Attributes, E1, E4, E7 to E9, E11, K6 and new primaries. They are in lease.pml. A recall of
@@ -36,18 +37,15 @@
  *  wrong: BUG_NO_KEEP_IN_A_REST NAMES=3
  *  wrong: BUG_NO_KEEP_IN_ONE_DIRECTORY PRESENT=3 CHANGES=2
  *  wrong: BUG_KEPT_NAME_UNSEEN NAMES=3 CHANGES=2
+ *  wrong: BUG_LEAVING_NAME_KEPT LOOKUPS=1 TICKS=1
  *  wrong: BUG_WAITS_LOCKED
  *  wrong: BUG_CROSSING_UNSEEN
  *  wrong: BUG_EARLIER_GOES_ON PRESENT=3
  *
- * The code itself breaks a property in two cases (docs/limits.md). These lines plant nothing.
- * P2: two renames have locked the same two directories, and each waits for a name in another one
+ * The code itself breaks P2 in one case (docs/limits.md). The last line plants nothing.
+ * Two renames have locked the same two directories, and each waits for a name in another one
  * of them. crosses compares only the directories of recalled names. The lines above excuse that.
- *  wrong: NAMES=4 PRESENT=5 OPPOSITE=1
- * P1: a rename finds no lease on the old name (keep_names). Another thread checks that name, and
- * gets a lease after that. The rename is not appended yet, or the other mount has moved the file
- * back. The kernel gives that time to the new name. In the lines above, such a check gets no lease.
- *  wrong: LOOKUPS=1 TICKS=1 RACE=1 */
+ *  wrong: NAMES=4 PRESENT=5 OPPOSITE=1 */
 #ifndef NAMES
 #define NAMES 2 /* 0 and 1 are in one directory, 2 and 3 in the other */
 #endif
@@ -65,9 +63,6 @@
 #endif
 #ifndef OPPOSITE
 #define OPPOSITE 0
-#endif
-#ifndef RACE
-#define RACE 0
 #endif
 
 /* A set has a bit for each name. A directory is the set of its names. */
@@ -121,6 +116,7 @@ byte leased;            /* a bit for each mount: its create has a lease, and no 
 byte looks_in;          /* the directory that it has locked */
 byte looks_at = NONE;   /* where its entry is by now */
 bit look_leased;
+byte gone;              /* old names of A's renames, until a tick */
 
 bit has_begun;
 hidden byte i, items;
@@ -219,6 +215,7 @@ inline learn(m, n, inode, is_leased) {
 
 /* The entry keeps its time, and a thread that checks it goes on with it. */
 inline move() {
+    if :: ME == A && LOOKUPS && to[ME] != NONE -> add(gone, BIT(from[ME])) :: else fi;
     forget(ME, to[ME]);
     kernel[ME].entry[to[ME]] = kernel[ME].entry[from[ME]];
     if :: has(kernel[ME].valid, from[ME]) -> add(kernel[ME].valid, BIT(to[ME])) :: else fi;
@@ -326,8 +323,14 @@ end:
 
 /* ---- another thread of A ---- */
 
-#define IS_MOVED (looks_at != name || \
-                  (from[A] == name && to[A] != NONE && (state[A] == BEGUN || state[A] == ANSWERED)))
+/* C6. A mount hears of its rename before the server does. It forgets it a lease after the answer,
+ * and the kernel has moved the entry by then. */
+#ifdef BUG_LEAVING_NAME_KEPT
+#define IS_LEAVING false
+#else
+#define IS_LEAVING (has(gone, name) || \
+                    (from[A] == name && to[A] != NONE && state[A] != LOCKS && state[A] != IDLE))
+#endif
 
 active proctype Look()
 {
@@ -344,8 +347,9 @@ end:
             looks_in = (kernel[A].entry[name] -> 0 : DIR(name)); looks_at = name; look = ASKED
         fi }
     :: atomic { look == ASKED ->
-        if :: RACE || !IS_MOVED -> grant(A, name, look_leased) :: else fi;
-        inode = row[name]; name = NONE; look = ANSWERED }
+        grant(A, name, look_leased); inode = row[name]; look = BEGUN }
+    :: d_step { look == BEGUN -> /* the mount answers its kernel */
+        look_leased = look_leased && !IS_LEAVING; name = NONE; look = ANSWERED }
     :: d_step { look == ANSWERED ->
         if
         :: looks_at == NONE
@@ -360,7 +364,7 @@ end:
 /* ---- time ---- */
 
 inline tick() {
-    leased = 0; look_leased = 0;
+    leased = 0; look_leased = 0; gone = 0;
     for (i : A .. B) { held[i] = 0; untold[i] = 0; kernel[i].valid = 0 }
     for (i : 0 .. 3) { recalls[i].awaited = 0; recalls[i].granted = 0 }
     skip

@@ -28,6 +28,9 @@
  * C5. Other mounts may show a write, a hole or a copy before our answer. So the kernel has no valid
  *     attributes of the file meanwhile, unless the write lease is ours alone. Then its recall takes
  *     them (H28 in client/held_recall.c). That also covers writebacks.
+ * C6. A name that a rename takes away is valid for no time, until a lease after the answer. Linux
+ *     checks a name without the directory's lock, and gives its time to the new name. The server
+ *     has leased that one only if it had leased the old one before (E6 in meta/lease.c).
  *
  * Limits. A visit still brings the count of links (sizes.c). And the kernel misses a name that
  * another mount adds during C3. If that is removed here at once, its count is too low. */
@@ -35,6 +38,7 @@
 
 #include <sys/stat.h>
 
+#include "base/assert.h"
 #include "base/hash.h"
 #include "base/plant.h"
 #include "front/fuse/fuse_internal.h"
@@ -170,6 +174,30 @@ bool fuse_is_losing_name(const struct fuse_request *request, const struct wire_a
     if (row->thread != 0 && row->thread == request->head.pid)
         row->until_ns = 0;
     return env_now_ns() < row->until_ns;
+}
+
+static struct fuse_leaving *leaving_of(struct fuse_front *front, uint64_t place)
+{
+    return &front->leaving[place % FUSE_WAITED];
+}
+
+void fuse_leaving_begins(struct fuse_front *front, const struct client_place *from)
+{
+    leaving_of(front, fuse_hash_place(from))->renames++;
+}
+
+void fuse_leaving_ends(struct fuse_front *front, const struct client_place *from)
+{
+    const uint64_t place = fuse_hash_place(from);
+    struct fuse_leaving *row = leaving_of(front, place);
+    assert(row->renames > 0);
+    *row = (struct fuse_leaving){row->renames - 1, place, env_now_ns() + META_LEASE_NS};
+}
+
+bool fuse_is_leaving(struct fuse_front *front, uint64_t place)
+{
+    const struct fuse_leaving *row = leaving_of(front, place);
+    return row->renames > 0 || (row->place == place && env_now_ns() < row->until_ns);
 }
 
 uint64_t fuse_keep_attr_ns(const struct fuse_request *request, const struct wire_attr *attr)

@@ -34,6 +34,13 @@ struct fuse_losing {
     uint32_t thread;
 };
 
+/* Of all old names of renames with one hash (C6). */
+struct fuse_leaving {
+    uint32_t renames; /* that have no answer yet */
+    uint64_t place;   /* fuse_hash_place of the last one that has */
+    uint64_t until_ns;
+};
+
 /* A request that changes the bytes of a file (C5). It lies in its handler's memory.
  * It is no passage of through.c. Copies, direct appends and new room have no passage. A write under
  * our own lease has one, and needs no edit. */
@@ -63,6 +70,11 @@ uint64_t fuse_losing_begins(const struct fuse_request *request, const struct cli
 void fuse_losing_ends(const struct fuse_request *request, uint64_t ino, int result);
 /* True: the kernel must not take these attributes. */
 bool fuse_is_losing_name(const struct fuse_request *request, const struct wire_attr *attr);
+/* Around the verb of a rename. from: by the directory's inode. */
+void fuse_leaving_begins(struct fuse_front *front, const struct client_place *from);
+void fuse_leaving_ends(struct fuse_front *front, const struct client_place *from);
+/* True: the kernel must not keep the name with this hash. */
+bool fuse_is_leaving(struct fuse_front *front, uint64_t place);
 /* The request is answered with these attributes. Returns how long the kernel may keep them. */
 uint64_t fuse_keep_attr_ns(const struct fuse_request *request, const struct wire_attr *attr);
 

@@ -110,6 +110,7 @@ struct fuse_front {
     struct fuse_changed changed[FUSE_NAMED]; /* by inode */
     struct fuse_given given[FUSE_NAMED];
     struct fuse_losing losing[FUSE_WAITED];
+    struct fuse_leaving leaving[FUSE_WAITED];
     struct fuse_latch latches[FUSE_WAITED]; /* by inode */
     struct list latch_waiters;
     struct fiber_mutex append_turns[FUSE_WAITED]; /* by inode */

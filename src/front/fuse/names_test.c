@@ -698,6 +698,39 @@ static void next_daemons(void **state)
     fake_play(21, read_link_body);
 }
 
+static bool keeps_name(const char *name)
+{
+    fiber_sleep(NS_PER_MS); /* C2 */
+    CHECK(serve(FUSE_LOOKUP, 1, (struct slice){0}, name) == 0);
+    return test.reply.entry.entry_valid > 0 || test.reply.entry.entry_valid_nsec > 0;
+}
+
+/* C6 in changed.c. The fake servers give no leases, so the client is a relaxed one. */
+static void left_name_body(void)
+{
+    const struct client_place old = {1, text("old")}, new = {1, text("new")};
+    const struct {
+        struct fuse_rename_in in;
+        char from[4];
+    } call = {{.newdir = 1}, "old"};
+    struct client_options relaxed = options;
+    relaxed.believe_ns = NS_PER_S;
+    start_as(&relaxed);
+    CHECK(client_release(create(test.front.client, "old")) == 0);
+    CHECK(keeps_name("old"));
+    CHECK(serve(FUSE_RENAME, 1, slice_of(&call, sizeof call.in + sizeof call.from), "new") == 0);
+    CHECK(keeps_name("new"));
+    CHECK(client_rename(test.front.client, &(struct client_cred){0}, &new, &old, 0) == 0);
+    CHECK(!keeps_name("old"));
+    fiber_sleep(META_LEASE_NS);
+    CHECK(keeps_name("old"));
+}
+
+static void names_that_renames_leave(void **state)
+{
+    fake_play(20, left_name_body);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(owners),
@@ -705,6 +738,7 @@ int main(void)
                                        cmocka_unit_test(removed_directories),
                                        cmocka_unit_test(replaced_directories),
                                        cmocka_unit_test(second_tries),
+                                       cmocka_unit_test(names_that_renames_leave),
                                        cmocka_unit_test(next_daemons),
                                        cmocka_unit_test(kept_pasts),
                                        cmocka_unit_test(idle_pasts),

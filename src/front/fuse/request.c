@@ -333,6 +333,8 @@ void fuse_entry_encode(struct fuse_request *request, const struct wire_attr *att
         name_ns = MIN(name_ns, attr_ns); /* names.c */
     if (request->node != request->head.nodeid)
         name_ns = 0; /* D1 in inodes.c */
+    if (request->looked_up != 0 && fuse_is_leaving(request->front, request->looked_up))
+        name_ns = 0; /* C6 in changed.c */
     fuse_inode_told(request->front, attr->ino, attr, 1);
     fuse_pins_told(request->front, attr->ino);
     fuse_sure_told(request, attr->ino, attr, 1);
