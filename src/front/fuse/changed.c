@@ -33,7 +33,8 @@
  *     has leased that one only if it had leased the old one before (E6 in meta/lease.c).
  *
  * Limits. A visit still brings the count of links (sizes.c). And the kernel misses a name that
- * another mount adds during C3. If that is removed here at once, its count is too low. */
+ * another mount adds during C3. If that is removed here at once, its count is too low. After its
+ * answer, another rename with the same row ends C6. */
 #include "front/fuse/changed.h"
 
 #include <sys/stat.h>

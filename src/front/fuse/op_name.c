@@ -231,12 +231,16 @@ static may_yield int rename_to(struct fuse_request *request, uint64_t target, ui
         fuse_victims_name(request, &victims);
     const uint64_t losing = flags & META_RENAME_EXCHANGE ? 0 : fuse_losing_begins(request, &there);
     fuse_leaving_begins(request->front, &from);
+    if (flags & META_RENAME_EXCHANGE)
+        fuse_leaving_begins(request->front, &to);
     fuse_owner_claim_names(request, &from, &to);
     result = client_rename(request->front->client, &request->cred, &from, &to, flags);
     if (fuse_owner_removes(request, result, &from, &to))
         result = client_rename(request->front->client, &request->cred, &from, &to, flags);
     result = fuse_owner_verdict(request, result);
     fuse_leaving_ends(request->front, &from);
+    if (flags & META_RENAME_EXCHANGE)
+        fuse_leaving_ends(request->front, &to);
     fuse_losing_ends(request, losing, result);
     result = fuse_change_ends(request, &from, &to, result);
     if (result == -ERR_CROSSED && (flags & META_RENAME_NOREPLACE))
