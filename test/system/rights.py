@@ -755,6 +755,25 @@ def disturbed(a, b):
     check(not wrong, "; ".join(wrong))
 
 
+def mask_for_group(a, b):
+    """The mode from before the removal of an ACL gives the group its mask. Linux may mix the two, but a server does not."""
+    masked = struct.pack("<I", 2) + b"".join(struct.pack("<HHi", tag, rights, -1) for tag, rights in ((1, 6), (4, 0), (0x10, 6), (0x20, 0)))
+    plain = struct.pack("<I", 2) + b"".join(struct.pack("<HHi", tag, rights, -1) for tag, rights in ((1, 6), (4, 0), (0x20, 0)))
+    put(f"{a}/masked", "secret", 0o600)
+    os.chown(f"{a}/masked", 0, TEAM)
+
+    def work():
+        end = time.monotonic() + 1.5
+        opens = itertools.repeat(lambda: os.close(os.open(f"{b}/masked", os.O_RDWR)))
+        return tries(itertools.takewhile(lambda _: time.monotonic() < end, opens))
+    result, lists = as_user(MEMBER, [TEAM], work), itertools.cycle((masked, plain))
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        counts = pool.submit(result)
+        while not counts.done():
+            os.setxattr(f"{a}/masked", "system.posix_acl_access", next(lists))
+    check(list(counts.result()) == ["Permission denied"], f"a member who never has a right: {counts.result()}")
+
+
 def replaced_slowly(demo, other):
     """The same while servers stand still in turn. The kernel's second try then takes more than a second."""
     def replace(path):
@@ -886,6 +905,7 @@ def test():
         shared_writes(demo.mnt, other)
         replaced(demo.mnt, other)
         disturbed(demo.mnt, other)
+        mask_for_group(demo.mnt, other)
         without_kernel(demo, demo.mnt)
         privilege(demo.mnt)
         times(demo.mnt, other)

@@ -18,13 +18,13 @@
  * capabilities. If uid and gid do not allow an open, the kernel's decision counts, provided that
  * the rights have not changed since the kernel got the attributes (op_check_open in meta/). In a
  * first try, these attributes are at most as old as a lease. The server subtracts that age from the
- * time when the request arrives, so the age includes how long the request may be on its way.
- *
- * In a second try, the kernel got them after the first try: fuse_forget_attr has made it ask again,
- * and drop older answers that come late. Leases keep them true until the kernel has judged. So the
- * rights allowed the open at some moment of the call, and it counts as made then, as on a local
- * file system. The server is not to judge again: there is no third try. A relaxed mount has no
- * leases. Its second try names the exact age and the caller's other groups.
+ * time when the request arrives, so the age includes how long the request may be on its way. In a
+ * second try, the kernel got them after the first try: fuse_forget_attr has made it ask again, and
+ * drop older answers that come late. A change of rights since then is one during the program's
+ * call, so the exact age will do. But there is no third try. So a second one names the caller's
+ * other groups, or goes as root's if he has a capability (owner.c). The server then judges by the
+ * newest rights, and its refusal is EACCES. The kernel may have taken the mode from before a
+ * change, and the ACL from after it. So its word counts only if the file is as the thread was told.
  *
  * On a mount with the option idmap, the kernel does not tell uid and gid of an open, because they
  * may mean others there. So what not everybody may do is allowed by the second way only: if the
@@ -34,14 +34,17 @@
  * same try, so it counts as a call on the file that the thread has opened last.
  *
  * Limits. Threads outside of the mount's pid namespace all have number 0 and count as one. If
- * the next daemon gets that SETATTR, it judges it as a truncate(2). On a relaxed mount, a change
- * of rights during a second try gives ESTALE unless uid and groups allow the open. */
+ * the next daemon gets that SETATTR, it judges it as a truncate(2). A change of rights during a
+ * second try still gives ESTALE if /proc does not show the caller. So it does if the file has an
+ * ACL and he has more than META_GROUPS_MAX groups, or the mount has the option idmap. For these
+ * callers only clocks tell of a change, so a mix of two rights may pass.
+ * Linux counts a lease from when it takes the answer. So a thread that stands still for longer than
+ * the age of a first try can open by old rights. */
 #include <sys/stat.h>
 
 #include "base/mem.h"
 #include "front/fuse/keep.h"
 #include "front/fuse/metrics.h"
-#include "map/rights.h"
 
 enum { HOLDS_MAX = 256, LOOK_TRIES = 16 };
 #define AGAIN_NS NS_PER_S /* a second try follows at once */
@@ -107,13 +110,20 @@ void fuse_expect_again(struct fuse_request *request)
     };
 }
 
-void fuse_told(struct fuse_request *request, uint64_t ino)
+void fuse_told(struct fuse_request *request, const struct wire_attr *attr)
 {
     struct fuse_again *again = again_find(request);
     if (again) {
-        again->ino = ino;
+        again->ino = attr->ino;
+        again->change = attr->change;
         again->asked_ns = request->begun_ns;
     }
+}
+
+bool fuse_was_told(const struct fuse_request *request, const struct wire_attr *attr)
+{
+    const struct fuse_again *again = again_find(request);
+    return again && again->ino == attr->ino && again->change == attr->change;
 }
 
 static struct fuse_hold *hold_find(const struct fuse_request *request)
@@ -126,26 +136,19 @@ static struct fuse_hold *hold_find(const struct fuse_request *request)
     return NULL;
 }
 
-struct fuse_judged fuse_judged_of(const struct fuse_request *request)
+uint64_t fuse_judged_ns(const struct fuse_request *request)
 {
-    const struct client *client = request->front->client;
     const struct fuse_hold *hold = hold_find(request);
     const struct fuse_again *again = again_find(request);
-    const uint64_t belief_ns = 2 * client_keep_max_ns(client) + MAP_ASK_TRY_NS;
-    const bool is_told = again && again->ino == request->head.nodeid;
-    const uint64_t told_ns = hold ? hold->asked_ns : is_told ? again->asked_ns : 0;
-    return (struct fuse_judged){
-        .ns = MAX(told_ns, request->begun_ns - MIN(request->begun_ns, belief_ns)),
-        .is_final = (hold || is_told) && !client_options_of(client)->believe_ns &&
-                    !map_rights_renumber(client_rights(client)),
-    };
-}
-
-void fuse_judged_show(struct fuse_request *request, struct fuse_judged judged)
-{
-    request->cred.judged_age_ns = env_now_ns() - judged.ns + 1;
-    if (judged.is_final)
-        request->cred.uid = 0;
+    uint64_t told_ns = 0,
+             belief_ns = 2 * client_keep_max_ns(request->front->client) + MAP_ASK_TRY_NS;
+    if (hold)
+        told_ns = hold->asked_ns;
+    else if (again && again->ino == request->head.nodeid)
+        told_ns = again->asked_ns;
+    if (request->begun_ns > belief_ns)
+        told_ns = MAX(told_ns, request->begun_ns - belief_ns);
+    return told_ns;
 }
 
 bool fuse_is_second_try(const struct fuse_request *request)
@@ -179,14 +182,13 @@ static struct fuse_opener *opener_of(const struct fuse_request *request)
     return &request->front->openers[request->head.pid % FUSE_AGAIN_COUNT];
 }
 
-void fuse_opener_note(const struct fuse_request *request, uint64_t fh, struct fuse_judged judged)
+void fuse_opener_note(const struct fuse_request *request, uint64_t fh, uint64_t judged_ns)
 {
     *opener_of(request) =
-        (struct fuse_opener){request->head.pid + 1, request->head.uid, fh, judged};
+        (struct fuse_opener){request->head.pid + 1, request->head.uid, fh, judged_ns};
 }
 
-struct client_file *fuse_opener_take(const struct fuse_request *request,
-                                     struct fuse_judged *ret_judged)
+struct client_file *fuse_opener_take(const struct fuse_request *request, uint64_t *ret_judged_ns)
 {
     struct fuse_opener *opener = opener_of(request);
     struct client_file *file =
@@ -196,7 +198,7 @@ struct client_file *fuse_opener_take(const struct fuse_request *request,
     if (!file || client_file_ino(file) != request->head.nodeid)
         return NULL;
     opener->thread = 0;
-    *ret_judged = opener->judged;
+    *ret_judged_ns = opener->judged_ns;
     return file;
 }
 

@@ -31,7 +31,7 @@
  *     for them again. Without pins, an open of a file that has lost its last name meanwhile is
  *     refused with ESTALE, and the kernel looks the name up again. So an open sees all changes of
  *     files that were closed before it, even if the kernel still has old attributes.
- *     Nor does an open succeed by rights that the caller no longer has (again.c).
+ *     Servers judge an open again if its file's rights are new (again.c).
  * I7. Pages are kept over an open only if the file has not changed since the last one here
  *     (close-to-open); the kernel uses names and attributes until their timeouts.
  * I8. An INTERRUPT comes after its request: one thread reads all channels, and a request is in the

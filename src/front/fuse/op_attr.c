@@ -182,7 +182,7 @@ int fuse_op_getattr(struct fuse_request *request)
     if (result < 0)
         return result;
     fuse_attr_out_encode(request, &attr, &out);
-    fuse_told(request, attr.ino);
+    fuse_told(request, &attr);
     return fuse_reply(request, &out, sizeof out);
 }
 
@@ -204,7 +204,7 @@ int fuse_op_statx(struct fuse_request *request)
     if (result < 0)
         return result;
     fuse_attr_out_encode(request, &attr, &known);
-    fuse_told(request, attr.ino);
+    fuse_told(request, &attr);
     const struct fuse_statx_out out = {
         .attr_valid = known.attr_valid,
         .attr_valid_nsec = known.attr_valid_nsec,
@@ -280,22 +280,21 @@ static may_yield void take_empty_chown(const struct fuse_request *request,
  * judged for writing. */
 static may_yield void take_truncate(struct fuse_request *request, const struct fuse_setattr_in *in)
 {
-    struct fuse_judged judged = {0};
-    const struct client_file *file = in->size == 0 ? fuse_opener_take(request, &judged) : NULL;
-    const bool may_write = file && (client_file_access(file) & META_WRITES) &&
-                           (client_file_access(file) & META_BY_PROGRAM);
+    const uint32_t writes = META_WRITES | META_BY_PROGRAM;
+    uint64_t judged_ns = 0;
+    const struct client_file *file = in->size == 0 ? fuse_opener_take(request, &judged_ns) : NULL;
+    const bool may_write = file && (client_file_access(file) & writes) == writes;
     const bool opened = file && fuse_caller_call(request) != SYS_truncate;
     if (opened && may_write)
         return;
-    fuse_sure_opens(request);
-    fuse_judged_show(request, opened ? judged : fuse_judged_of(request));
-    if (opened || fuse_is_second_try(request))
-        fuse_owner_opens(request);
     const bool is_meant = opened ||
                           fuse_features_use(&request->front->features, FUSE_FEATURE_PINS) ||
                           (fuse_is_second_try(request) &&
                            client_is_open(request->front->client, request->head.nodeid));
-    request->cred.access = META_WRITES | META_BY_PROGRAM | (is_meant ? META_STAYS : 0);
+    request->cred.access = writes | (is_meant ? META_STAYS : 0);
+    fuse_sure_opens(request);
+    fuse_owner_opens(request, opened ? judged_ns : fuse_judged_ns(request),
+                     opened || fuse_is_second_try(request));
 }
 
 static may_yield int set_attr(struct fuse_request *request, const struct client_setattr *set,
@@ -307,7 +306,7 @@ static may_yield int set_attr(struct fuse_request *request, const struct client_
     int result = set->valid & META_SET_SIZE ? 0 : fuse_owner_claim_set(request, set);
     if (result < 0)
         return result;
-    result = client_setattr(client, &request->cred, ino, set, ret_attr);
+    result = fuse_owner_opened(request, client_setattr(client, &request->cred, ino, set, ret_attr));
     if (result == 0 && (set->valid & META_SET_SIZE))
         return fuse_drop_capability(request, ret_attr);
     if (fuse_owner_stands_in(request, result, capability))

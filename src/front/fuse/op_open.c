@@ -136,19 +136,6 @@ static uint32_t access_of(uint32_t flags)
     return flags & O_APPEND ? access | META_APPENDS : access;
 }
 
-/* Even root runs no file that has just lost its last right to be run. */
-static may_yield int open_judged(struct fuse_request *request, struct fuse_judged judged,
-                                 struct client_file **ret_file)
-{
-    struct client *client = request->front->client;
-    struct wire_attr attr;
-    const int result = client_open(client, &request->cred, request->head.nodeid, ret_file);
-    const bool is_denied = result == -ESTALE && judged.is_final &&
-                           (request->cred.access & META_EXECS) &&
-                           client_getattr(client, &request->cred, request->head.nodeid, &attr) == 0;
-    return is_denied ? -EACCES : result;
-}
-
 int fuse_op_open(struct fuse_request *request)
 {
     struct fuse_open_in in;
@@ -162,11 +149,10 @@ int fuse_op_open(struct fuse_request *request)
         fuse_caller_call(request) == SYS_ioctl) /* for op_ioctl.c: the program has it open */
         request->cred.access = META_STAYS;
     fuse_sure_opens(request);
-    const struct fuse_judged judged = fuse_judged_of(request);
-    fuse_judged_show(request, judged);
-    if (fuse_is_second_try(request))
-        fuse_owner_opens(request);
-    result = open_judged(request, judged, &file);
+    const uint64_t judged_ns = fuse_judged_ns(request);
+    fuse_owner_opens(request, judged_ns, fuse_is_second_try(request));
+    result = client_open(request->front->client, &request->cred, request->head.nodeid, &file);
+    result = fuse_owner_opened(request, result);
     if (result < 0)
         fuse_again_end(request);
     if (result == -ESTALE)
@@ -193,7 +179,7 @@ int fuse_op_open(struct fuse_request *request)
         client_file_will_mix(file);
     open_encode(request, file, in.flags, &out);
     fuse_keep_file(&request->front->handles, request->head.unique, &out);
-    fuse_opener_note(request, out.fh, judged);
+    fuse_opener_note(request, out.fh, judged_ns);
     if ((in.flags & O_ACCMODE) == O_RDWR) {
         fuse_latch_await(request);                   /* Z2 in latch.c */
         fuse_await_growth(request->front, attr.ino); /* G3 in sizes.c */

@@ -147,6 +147,24 @@ static bool owns(const struct fuse_request *request, const struct wire_attr *att
     return false;
 }
 
+static bool shows_group(const struct fuse_request *request, const char *status, uint32_t gid)
+{
+    for (uint32_t at = 0, id; fuse_idmap_shown(request, FUSE_GROUP, gid, &at, &id);) {
+        if (fuse_status_id(status, "\nGid:") == id || lists_group(status, id))
+            return true;
+    }
+    return false;
+}
+
+/* Is it sure that the caller is in the group? */
+static bool is_member(const struct fuse_request *request, uint32_t gid)
+{
+    char *status = status_read(request);
+    const bool is = status && shows_group(request, status, gid);
+    mem_free(status);
+    return is;
+}
+
 /* Is it sure that the caller is neither root nor in the group? */
 static bool is_outsider(const void *caller, uint32_t gid)
 {
@@ -154,9 +172,7 @@ static bool is_outsider(const void *caller, uint32_t gid)
     if (request->head.gid == gid || fuse_caller_uid(request) == 0)
         return false;
     char *status = status_read(request);
-    bool is = status != NULL;
-    for (uint32_t at = 0, id; is && fuse_idmap_shown(request, FUSE_GROUP, gid, &at, &id);)
-        is = fuse_status_id(status, "\nGid:") != id && !lists_group(status, id);
+    const bool is = status && !shows_group(request, status, gid);
     mem_free(status);
     return is;
 }
@@ -457,15 +473,64 @@ void fuse_owner_makes(struct fuse_request *request, uint32_t mode)
     request->cred.group_count = 1;
 }
 
-/* An overlay acts as another user than the thread's. With the option idmap, no user is named. */
-void fuse_owner_opens(struct fuse_request *request)
+/* ---- the last try of an open (again.c) ------------------------------------------------------- */
+
+static bool overrides(const struct fuse_request *request, const struct wire_attr *attr)
+{
+    const bool only_reads = !(request->cred.access & (META_WRITES | META_EXECS));
+    return can(request, CAP_DAC_OVERRIDE, attr) ||
+           (only_reads && can(request, CAP_DAC_READ_SEARCH, attr));
+}
+
+/* With the option idmap, his numbers may mean others. Only the file's own can be compared. */
+static void name_caller(struct fuse_request *request, const struct wire_attr *attr)
+{
+    const bool is_named = !request->front->options.idmap;
+    uint32_t count = is_named ? fuse_caller_groups(request, request->groups) : 0;
+    request->is_known = (is_named && count < META_GROUPS_MAX) || !(attr->flags & ATTR_ACL);
+    if (!is_named && owns(request, attr))
+        request->cred.uid = attr->uid;
+    if ((!is_named || count == META_GROUPS_MAX) && is_member(request, attr->gid)) {
+        count = MIN(count, META_GROUPS_MAX - 1u);
+        request->groups[count++] = attr->gid;
+    }
+    request->cred.groups = request->groups;
+    request->cred.group_count = count;
+}
+
+/* An overlay acts as another user than the thread's. True: the kernel's word must not count. */
+static may_yield bool show_caller(struct fuse_request *request)
 {
     char text[FUSE_CALLER_TEXT];
-    if (request->cred.uid == 0 || !is_believed(request) || !fuse_caller_status(request, text) ||
-        request->head.uid != fuse_status_id(text, "\nUid:"))
-        return;
-    request->cred.groups = request->groups;
-    request->cred.group_count = fuse_caller_groups(request, request->groups);
+    struct wire_attr attr;
+    if (!is_believed(request))
+        return false;
+    request->is_known = request->cred.uid == 0;
+    if (request->is_known || !fuse_caller_status(request, text) ||
+        fuse_caller_uid(request) != fuse_status_id(text, "\nUid:") || !get_attr(request, &attr))
+        return false;
+    const bool is_told = !request->front->options.idmap || fuse_idmap_tells(request);
+    if (overrides(request, &attr)) {
+        request->cred.uid = 0;
+        request->is_known = true;
+    } else if (is_told) {
+        name_caller(request, &attr);
+    }
+    return request->is_known && !fuse_was_told(request, &attr);
+}
+
+void fuse_owner_opens(struct fuse_request *request, uint64_t judged_ns, bool may_be_last)
+{
+    const bool servers_decide = may_be_last && show_caller(request);
+    request->cred.judged_age_ns = servers_decide ? 0 : env_now_ns() - judged_ns + 1;
+}
+
+int fuse_owner_opened(struct fuse_request *request, int result)
+{
+    struct wire_attr attr;
+    return result == -ESTALE && request->is_known && get_attr(request, &attr) && attr.nlink > 0
+               ? -EACCES
+               : result;
 }
 
 /* ---- what a change of bytes takes away ------------------------------------------------------- */

@@ -263,7 +263,7 @@ int fuse_reply_entry(struct fuse_request *request, const struct wire_attr *attr)
 {
     struct fuse_entry_out entry;
     fuse_entry_encode(request, attr, &entry);
-    fuse_told(request, attr->ino);
+    fuse_told(request, attr);
     return fuse_reply(request, &entry, sizeof entry);
 }
 
