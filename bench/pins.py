@@ -2,10 +2,10 @@
 # SPDX-License-Identifier: MIT
 """What pins cost a removal (ADR-0079), on two demo clusters.
 
-usage: ./dev bench pins [--files N] [--rounds N]
+usage: ./dev bench pins [--files N] [--rounds N] [--mounts N]
 
-Each cluster has two mounts, and in one cluster both have the option nopins. The clusters take turns. One mount removes files of
-4 KiB, and the other one has listed them. The CPU time is that of servers and mounts, until the inodes are gone.
+Each cluster has two mounts or more, and in one cluster all have the option nopins. The clusters take turns. One mount removes files of
+4 KiB, a second one has listed them, and the others are idle. The CPU time is that of servers and mounts, until the inodes are gone.
 Shown are the medians of ratios, with pins to without.
 """
 import argparse
@@ -28,11 +28,12 @@ def inodes(top):
 
 
 class Side:
-    def __init__(self, stack, options):
+    def __init__(self, stack, options, mounts):
         demo = Cluster(mount=False)
         stack.callback(demo.destroy)
-        self.here, self.there = (stack.enter_context(demo.second_mount(options, name=name)) for name in ("here", "there"))
-        self.pids = demo.pids(mount=False) + [child(demo.keeper_pid(name)) for name in ("here", "there")]
+        names = [f"mount{number}" for number in range(mounts)]
+        self.here, self.there, *_ = [stack.enter_context(demo.second_mount(options, name=name)) for name in names]
+        self.pids = demo.pids(mount=False) + [child(demo.keeper_pid(name)) for name in names]
 
     def phase(self, folder, name, files):
         return json.loads(run(FSBENCH, f"{self.here}/{folder}", name, files, 1, 4096, "shared"))["seconds"]
@@ -52,7 +53,7 @@ class Side:
 
 def compare(name, options, arguments):
     with contextlib.ExitStack() as stack:
-        sides, rounds = [Side(stack, options + more) for more in ("", ",nopins")], []
+        sides, rounds = [Side(stack, options + more, arguments.mounts) for more in ("", ",nopins")], []
         for i in range(arguments.rounds):
             for side in sides:
                 side.fill(f"round{i}", arguments.files)
@@ -68,7 +69,10 @@ def main():
     parser = argparse.ArgumentParser(prog="./dev bench pins", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--files", type=int, default=4000)
     parser.add_argument("--rounds", type=int, default=9)
+    parser.add_argument("--mounts", type=int, default=2, help="of each cluster")
     arguments = parser.parse_args()
+    if arguments.mounts < 2:
+        parser.error("--mounts must be 2 or more")
     compare("delegated", "rw", arguments)
     compare("not delegated", "nodelegate", arguments)
     return 0
