@@ -762,16 +762,31 @@ def mask_for_group(a, b):
     put(f"{a}/masked", "secret", 0o600)
     os.chown(f"{a}/masked", 0, TEAM)
 
-    def work():
+    def member():
+        become(MEMBER, [TEAM])
+
+    def root_without_capabilities():
+        """As in a container that has dropped them. It has numbers for the file's owner and group."""
+        maps = f"cd /proc/{os.getpid()}; read _; printf '0 {MEMBER} 1\\n1 0 1' >uid_map && printf '0 {MEMBER} 1\\n1 {TEAM} 1' >gid_map"
+        mapper = subprocess.Popen(["sh", "-c", maps], stdin=subprocess.PIPE)
+        member()
+        check(LIBC.unshare(CLONE_NEWUSER) == 0, "unshare")
+        mapper.communicate(b"\n")
+        check(mapper.returncode == 0 and LIBC.capset(struct.pack("Ii", CAPABILITIES_3, 0), bytes(24)) == 0, "no capabilities")
+
+    def work(enter):
+        enter()
         end = time.monotonic() + 1.5
         opens = itertools.repeat(lambda: os.close(os.open(f"{b}/masked", os.O_RDWR)))
         return tries(itertools.takewhile(lambda _: time.monotonic() < end, opens))
-    result, lists = as_user(MEMBER, [TEAM], work), itertools.cycle((masked, plain))
-    with concurrent.futures.ThreadPoolExecutor() as pool:
-        counts = pool.submit(result)
-        while not counts.done():
-            os.setxattr(f"{a}/masked", "system.posix_acl_access", next(lists))
-    check(list(counts.result()) == ["Permission denied"], f"a member who never has a right: {counts.result()}")
+    has_namespaces = subprocess.run(["unshare", "--user", "true"], user=MEMBER, check=False).returncode == 0
+    for enter in [member] + [root_without_capabilities] * has_namespaces:
+        result, lists = as_user(0, [], lambda: work(enter)), itertools.cycle((masked, plain))
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            counts = pool.submit(result)
+            while not counts.done():
+                os.setxattr(f"{a}/masked", "system.posix_acl_access", next(lists))
+        check(list(counts.result()) == ["Permission denied"], f"{enter.__name__}, who never has a right: {counts.result()}")
 
 
 def replaced_slowly(demo, other):

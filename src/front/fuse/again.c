@@ -34,10 +34,11 @@
  * same try, so it counts as a call on the file that the thread has opened last.
  *
  * Limits. Threads outside of the mount's pid namespace all have number 0 and count as one. If
- * the next daemon gets that SETATTR, it judges it as a truncate(2). A change of rights during a
- * second try still gives ESTALE if /proc does not show the caller. So it does if the file has an
- * ACL and he has more than META_GROUPS_MAX groups, or the mount has the option idmap. For these
- * callers only clocks tell of a change, so a mix of two rights may pass.
+ * the next daemon gets that SETATTR, it judges it as a truncate(2). Servers cannot judge a caller
+ * whom /proc does not show, or who comes by an overlay or the kernel's NFS server. Nor can they if
+ * Linux does not tell his numbers (idmap.c). With an ACL, they cannot under the option idmap, or if
+ * he has META_GROUPS_MAX groups or more. A change of rights during his second try gives ESTALE.
+ * Only clocks tell of that change, so a mix may pass. So it may on a relaxed mount.
  * Linux counts a lease from when it takes the answer. So a thread that stands still for longer than
  * the age of a first try can open by old rights. */
 #include <sys/stat.h>
@@ -120,12 +121,6 @@ void fuse_told(struct fuse_request *request, const struct wire_attr *attr)
     }
 }
 
-bool fuse_was_told(const struct fuse_request *request, const struct wire_attr *attr)
-{
-    const struct fuse_again *again = again_find(request);
-    return again && again->ino == attr->ino && again->change == attr->change;
-}
-
 static struct fuse_hold *hold_find(const struct fuse_request *request)
 {
     struct fuse_hold *hold;
@@ -136,19 +131,18 @@ static struct fuse_hold *hold_find(const struct fuse_request *request)
     return NULL;
 }
 
-uint64_t fuse_judged_ns(const struct fuse_request *request)
+struct fuse_judged fuse_judged_of(const struct fuse_request *request)
 {
     const struct fuse_hold *hold = hold_find(request);
     const struct fuse_again *again = again_find(request);
-    uint64_t told_ns = 0,
-             belief_ns = 2 * client_keep_max_ns(request->front->client) + MAP_ASK_TRY_NS;
-    if (hold)
-        told_ns = hold->asked_ns;
-    else if (again && again->ino == request->head.nodeid)
-        told_ns = again->asked_ns;
-    if (request->begun_ns > belief_ns)
-        told_ns = MAX(told_ns, request->begun_ns - belief_ns);
-    return told_ns;
+    const uint64_t belief_ns = 2 * client_keep_max_ns(request->front->client) + MAP_ASK_TRY_NS;
+    const bool is_told = again && again->ino == request->head.nodeid;
+    const uint64_t told_ns = hold ? hold->asked_ns : is_told ? again->asked_ns : 0;
+    return (struct fuse_judged){
+        .ns = MAX(told_ns, request->begun_ns - MIN(request->begun_ns, belief_ns)),
+        .change = is_told ? again->change : 0,
+        .is_last = hold || is_told,
+    };
 }
 
 bool fuse_is_second_try(const struct fuse_request *request)
@@ -182,13 +176,14 @@ static struct fuse_opener *opener_of(const struct fuse_request *request)
     return &request->front->openers[request->head.pid % FUSE_AGAIN_COUNT];
 }
 
-void fuse_opener_note(const struct fuse_request *request, uint64_t fh, uint64_t judged_ns)
+void fuse_opener_note(const struct fuse_request *request, uint64_t fh, struct fuse_judged judged)
 {
     *opener_of(request) =
-        (struct fuse_opener){request->head.pid + 1, request->head.uid, fh, judged_ns};
+        (struct fuse_opener){request->head.pid + 1, request->head.uid, fh, judged};
 }
 
-struct client_file *fuse_opener_take(const struct fuse_request *request, uint64_t *ret_judged_ns)
+struct client_file *fuse_opener_take(const struct fuse_request *request,
+                                     struct fuse_judged *ret_judged)
 {
     struct fuse_opener *opener = opener_of(request);
     struct client_file *file =
@@ -198,7 +193,7 @@ struct client_file *fuse_opener_take(const struct fuse_request *request, uint64_
     if (!file || client_file_ino(file) != request->head.nodeid)
         return NULL;
     opener->thread = 0;
-    *ret_judged_ns = opener->judged_ns;
+    *ret_judged = opener->judged;
     return file;
 }
 

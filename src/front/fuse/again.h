@@ -28,12 +28,19 @@ struct fuse_held {
     struct client_opened opened;
 };
 
+/* By which attributes the kernel has allowed an open. */
+struct fuse_judged {
+    uint64_t ns;     /* they were not older then */
+    uint64_t change; /* theirs, in a last try; 0: it is not known */
+    bool is_last;    /* they were told in a second try */
+};
+
 /* The file that a thread has opened last. */
 struct fuse_opener {
     uint32_t thread; /* its number + 1; 0: free */
     uint32_t uid;    /* threads that all have number 0 may be of several users */
     uint64_t fh;
-    uint64_t judged_ns; /* the kernel's attributes were not older then */
+    struct fuse_judged judged;
 };
 
 /* The request is answered with ESTALE: its thread will walk the path again. */
@@ -42,10 +49,8 @@ void fuse_expect_again(struct fuse_request *request);
 void fuse_again_answered(const struct fuse_request *request);
 /* The request is answered with these attributes. */
 void fuse_told(struct fuse_request *request, const struct wire_attr *attr);
-/* Is this a second try, and are these the attributes that its thread got last? */
-bool fuse_was_told(const struct fuse_request *request, const struct wire_attr *attr);
-/* The kernel has judged the request's inode by attributes that are not older than this time. */
-uint64_t fuse_judged_ns(const struct fuse_request *request);
+/* Of the request's inode. */
+struct fuse_judged fuse_judged_of(const struct fuse_request *request);
 /* client_lookup for a LOOKUP. In a second try the file stays there until the thread opens it. */
 may_yield must_check int fuse_lookup(struct fuse_request *request, const struct client_place *place,
                                      struct wire_attr *ret_attr);
@@ -56,10 +61,11 @@ bool fuse_is_held(const struct fuse_request *request);
 /* The thread's try has come to its end. */
 void fuse_again_end(const struct fuse_request *request);
 /* The OPEN is answered with this handle. */
-void fuse_opener_note(const struct fuse_request *request, uint64_t fh, uint64_t judged_ns);
-/* For the SETATTR of O_TRUNC: the file that its thread has opened, and that time. NULL: it is not
- * known. Each open is found once. */
-struct client_file *fuse_opener_take(const struct fuse_request *request, uint64_t *ret_judged_ns);
+void fuse_opener_note(const struct fuse_request *request, uint64_t fh, struct fuse_judged judged);
+/* For the SETATTR of O_TRUNC: the file that its thread has opened, and how that was judged. NULL:
+ * it is not known. Each open is found once. */
+struct client_file *fuse_opener_take(const struct fuse_request *request,
+                                     struct fuse_judged *ret_judged);
 /* Hold the files that an earlier daemon has held. */
 void fuse_holds_resume(struct fuse_front *front);
 

@@ -281,8 +281,8 @@ static may_yield void take_empty_chown(const struct fuse_request *request,
 static may_yield void take_truncate(struct fuse_request *request, const struct fuse_setattr_in *in)
 {
     const uint32_t writes = META_WRITES | META_BY_PROGRAM;
-    uint64_t judged_ns = 0;
-    const struct client_file *file = in->size == 0 ? fuse_opener_take(request, &judged_ns) : NULL;
+    struct fuse_judged judged = {0};
+    const struct client_file *file = in->size == 0 ? fuse_opener_take(request, &judged) : NULL;
     const bool may_write = file && (client_file_access(file) & writes) == writes;
     const bool opened = file && fuse_caller_call(request) != SYS_truncate;
     if (opened && may_write)
@@ -293,8 +293,7 @@ static may_yield void take_truncate(struct fuse_request *request, const struct f
                            client_is_open(request->front->client, request->head.nodeid));
     request->cred.access = writes | (is_meant ? META_STAYS : 0);
     fuse_sure_opens(request);
-    fuse_owner_opens(request, opened ? judged_ns : fuse_judged_ns(request),
-                     opened || fuse_is_second_try(request));
+    fuse_owner_opens(request, opened ? judged : fuse_judged_of(request));
 }
 
 static may_yield int set_attr(struct fuse_request *request, const struct client_setattr *set,

@@ -149,8 +149,8 @@ int fuse_op_open(struct fuse_request *request)
         fuse_caller_call(request) == SYS_ioctl) /* for op_ioctl.c: the program has it open */
         request->cred.access = META_STAYS;
     fuse_sure_opens(request);
-    const uint64_t judged_ns = fuse_judged_ns(request);
-    fuse_owner_opens(request, judged_ns, fuse_is_second_try(request));
+    const struct fuse_judged judged = fuse_judged_of(request);
+    fuse_owner_opens(request, judged);
     result = client_open(request->front->client, &request->cred, request->head.nodeid, &file);
     result = fuse_owner_opened(request, result);
     if (result < 0)
@@ -179,7 +179,7 @@ int fuse_op_open(struct fuse_request *request)
         client_file_will_mix(file);
     open_encode(request, file, in.flags, &out);
     fuse_keep_file(&request->front->handles, request->head.unique, &out);
-    fuse_opener_note(request, out.fh, judged_ns);
+    fuse_opener_note(request, out.fh, judged);
     if ((in.flags & O_ACCMODE) == O_RDWR) {
         fuse_latch_await(request);                   /* Z2 in latch.c */
         fuse_await_growth(request->front, attr.ino); /* G3 in sizes.c */

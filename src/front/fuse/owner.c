@@ -156,15 +156,6 @@ static bool shows_group(const struct fuse_request *request, const char *status, 
     return false;
 }
 
-/* Is it sure that the caller is in the group? */
-static bool is_member(const struct fuse_request *request, uint32_t gid)
-{
-    char *status = status_read(request);
-    const bool is = status && shows_group(request, status, gid);
-    mem_free(status);
-    return is;
-}
-
 /* Is it sure that the caller is neither root nor in the group? */
 static bool is_outsider(const void *caller, uint32_t gid)
 {
@@ -475,54 +466,69 @@ void fuse_owner_makes(struct fuse_request *request, uint32_t mode)
 
 /* ---- the last try of an open (again.c) ------------------------------------------------------- */
 
-static bool overrides(const struct fuse_request *request, const struct wire_attr *attr)
+/* can() alone takes the root of a user namespace for the mounter of an overlay (N2). */
+static bool overrides(const struct fuse_request *request, const char *status,
+                      const struct wire_attr *attr)
 {
     const bool only_reads = !(request->cred.access & (META_WRITES | META_EXECS));
-    return can(request, CAP_DAC_OVERRIDE, attr) ||
-           (only_reads && can(request, CAP_DAC_READ_SEARCH, attr));
+    const uint32_t needed = only_reads && has_effective(status, CAP_DAC_READ_SEARCH)
+                                ? CAP_DAC_READ_SEARCH
+                                : CAP_DAC_OVERRIDE;
+    return has_effective(status, needed) && can(request, needed, attr);
 }
 
 /* With the option idmap, his numbers may mean others. Only the file's own can be compared. */
-static void name_caller(struct fuse_request *request, const struct wire_attr *attr)
+static void name_caller(struct fuse_request *request, const char *status,
+                        const struct wire_attr *attr)
 {
     const bool is_named = !request->front->options.idmap;
     uint32_t count = is_named ? fuse_caller_groups(request, request->groups) : 0;
-    request->is_known = (is_named && count < META_GROUPS_MAX) || !(attr->flags & ATTR_ACL);
+    const bool has_all = is_named && count < META_GROUPS_MAX;
+    request->is_known = has_all || !(attr->flags & ATTR_ACL);
     if (!is_named && owns(request, attr))
         request->cred.uid = attr->uid;
-    if ((!is_named || count == META_GROUPS_MAX) && is_member(request, attr->gid)) {
-        count = MIN(count, META_GROUPS_MAX - 1u);
-        request->groups[count++] = attr->gid;
+    if (!has_all && request->is_known) { /* without an ACL, no other group matters */
+        request->groups[0] = attr->gid;
+        count = shows_group(request, status, attr->gid);
     }
     request->cred.groups = request->groups;
     request->cred.group_count = count;
 }
 
-/* An overlay acts as another user than the thread's. True: the kernel's word must not count. */
-static may_yield bool show_caller(struct fuse_request *request)
+/* An overlay acts as another user than the thread's. So does a thread of the kernel's NFS server,
+ * which has no memory of its own. */
+static bool acts_as_himself(const struct fuse_request *request, const char *status)
 {
-    char text[FUSE_CALLER_TEXT];
-    struct wire_attr attr;
-    if (!is_believed(request))
-        return false;
-    request->is_known = request->cred.uid == 0;
-    if (request->is_known || !fuse_caller_status(request, text) ||
-        fuse_caller_uid(request) != fuse_status_id(text, "\nUid:") || !get_attr(request, &attr))
-        return false;
-    const bool is_told = !request->front->options.idmap || fuse_idmap_tells(request);
-    if (overrides(request, &attr)) {
-        request->cred.uid = 0;
-        request->is_known = true;
-    } else if (is_told) {
-        name_caller(request, &attr);
-    }
-    return request->is_known && !fuse_was_told(request, &attr);
+    return fuse_caller_uid(request) == fuse_status_id(status, "\nUid:") &&
+           strstr(status, "\nVmSize:");
 }
 
-void fuse_owner_opens(struct fuse_request *request, uint64_t judged_ns, bool may_be_last)
+/* Returns the file's count of changes. 0: it was not asked for. */
+static may_yield uint64_t show_caller(struct fuse_request *request)
 {
-    const bool servers_decide = may_be_last && show_caller(request);
-    request->cred.judged_age_ns = servers_decide ? 0 : env_now_ns() - judged_ns + 1;
+    struct wire_attr attr = {0};
+    request->is_known = request->cred.uid == 0;
+    char *status = request->is_known ? NULL : status_read(request);
+    if (status && acts_as_himself(request, status) && get_attr(request, &attr)) {
+        const bool is_told = !request->front->options.idmap || fuse_idmap_tells(request);
+        if (overrides(request, status, &attr) && !request->replied) { /* Y2 in idmap.c */
+            request->cred.uid = 0;
+            request->is_known = true;
+        } else if (is_told) {
+            name_caller(request, status, &attr);
+        }
+    }
+    mem_free(status);
+    return attr.change;
+}
+
+void fuse_owner_opens(struct fuse_request *request, struct fuse_judged judged)
+{
+    const bool shows = (judged.is_last || fuse_is_second_try(request)) && is_believed(request);
+    const uint64_t change = shows ? show_caller(request) : 0;
+    request->is_known &= judged.is_last;
+    const bool may_be_mixed = request->is_known && change != judged.change;
+    request->cred.judged_age_ns = may_be_mixed ? 0 : env_now_ns() - judged.ns + 1;
 }
 
 int fuse_owner_opened(struct fuse_request *request, int result)

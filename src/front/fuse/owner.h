@@ -33,10 +33,10 @@ may_yield bool fuse_owner_removes(struct fuse_request *request, int result,
 int fuse_owner_verdict(const struct fuse_request *request, int result);
 /* The request makes an inode with this mode. Servers hear whether the caller is in its group. */
 may_yield void fuse_owner_makes(struct fuse_request *request, uint32_t mode);
-/* The request is judged like an open. The kernel has allowed it by attributes that are not older
- * than judged_ns. If it may be its call's last try (again.c), servers hear all that /proc shows of
- * the caller. With a capability, he asks as root. Set cred.access first. */
-may_yield void fuse_owner_opens(struct fuse_request *request, uint64_t judged_ns, bool may_be_last);
+/* The request is judged like an open, which the kernel has allowed. In a second try (again.c),
+ * servers hear all that /proc shows of the caller. With a capability, he asks as root. Set
+ * cred.access first. */
+may_yield void fuse_owner_opens(struct fuse_request *request, struct fuse_judged judged);
 /* After its verb. Returns result, or -EACCES in place of -ESTALE if the refusal is sure. */
 may_yield must_check int fuse_owner_opened(struct fuse_request *request, int result);
 
