@@ -18,6 +18,7 @@ struct client_lock {
     /* With lasts: only if he has the whole range in this mode at least, in any sessions, dead or
      * alive. Else -ENOENT. It never waits, and can be repeated. */
     bool reclaims;
+    bool in_no_circle; /* the wait is part of no deadlock, as that of F_OFD_SETLKW */
     struct range_lock range;
 };
 /* Lock or unlock (RANGE_FREE) a range. patience: wait for it; NULL: -EAGAIN if another owner has

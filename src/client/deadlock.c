@@ -128,6 +128,8 @@ static may_yield void go_on(struct client *client, uint64_t owner, struct wire_c
     uint64_t after = 0;
     while (!chase->found && chase->steps > 0 && (wait = next_wait(client, owner, false, after))) {
         after = wait->number;
+        if (wait->in_no_circle)
+            continue;
         if (asks_himself(client, wait, chase) && !PLANT(CLIENT_DEADLOCK_MANY)) {
             wait->chase_again = true;
             continue;

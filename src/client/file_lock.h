@@ -37,8 +37,9 @@ struct client_lock_wait {
     uint64_t open_id; /* of the file by which he waits */
     uint64_t number;  /* no other wait of this client has it */
     struct client_patience *patience;
-    bool told;    /* the server has called: try again */
-    bool chasing; /* looking for a deadlock */
+    bool in_no_circle; /* as client_lock's */
+    bool told;         /* the server has called: try again */
+    bool chasing;      /* looking for a deadlock */
     bool chase_again;
 };
 

@@ -28,7 +28,8 @@
  * lost. Giving locks back is repeated until a server has answered, or the session is over.
  *
  * Limits. The kernel does not tell open file description locks (F_OFD_SETLK) from those of
- * processes. So both end with the file's last close, and both are looked at for deadlocks. */
+ * processes. So both end with the file's last close. A wait counts for deadlocks until the adapter
+ * has found out that it is such a lock's. */
 #include "client/client_internal.h"
 
 #include "base/assert.h"
@@ -225,7 +226,7 @@ static may_yield int wait_for(struct client_lock_wait *wait)
                 return result;
             continue;
         }
-        if (!locker->flock && client_is_deadlock(wait))
+        if (!locker->flock && !wait->in_no_circle && client_is_deadlock(wait))
             return -EDEADLK;
         uint64_t until_ns = env_now_ns() + LOCK_AGAIN_NS;
         while (!wait->told && !patience->over && env_now_ns() < until_ns)
@@ -261,6 +262,7 @@ int client_lock(struct client_file *file, const struct client_lock *lock,
             .open_id = file->open_id,
             .number = ++locks->wait_numbers,
             .patience = patience,
+            .in_no_circle = lock->in_no_circle,
         };
         list_push_back(&locks->waits, &wait.link);
         result = wait_for(&wait);

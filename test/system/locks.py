@@ -62,6 +62,9 @@ class Program:
     def do_open(self, name, path, flags=os.O_RDWR):
         self.fds[name] = os.open(path, flags | os.O_CREAT, 0o644)
 
+    def do_adopt(self, name, fd):
+        self.fds[name] = fd
+
     def do_close(self, name):
         os.close(self.fds.pop(name))
 
@@ -371,6 +374,28 @@ def test_deadlock(mounts):
         program.kill()
 
 
+def test_ofd_circle(paths):
+    """Linux looks for no deadlock among open files. Any thread or process that has one may still unlock."""
+    shared = os.open(paths[0], os.O_RDWR | os.O_CREAT)
+    one, two = Program(), Program()
+    try:
+        same(one("adopt", "f", shared), 0, "an open file that this process has, too")
+        same(two("open", "f", paths[1]), 0, "open")
+        for number, program in enumerate((one, two)):
+            same(program("lock", "f", WRITE, number, 1, False, True), 0, "OFD lock")
+        for number, program in enumerate((one, two)):
+            program.begin("lock", "f", WRITE, 1 - number, 1, True, True)
+            check(program.waits(), "F_OFD_SETLKW in a circle did not wait")
+        fcntl.fcntl(shared, OFD_SETLK, struct.pack(FLOCK, FREE, 0, 0, 1, 0))
+        same(two.result(), 0, "after an unlock by a third process")
+        same(two("close", "f"), 0, "close")
+        same(one.result(), 0, "the other one of the circle")
+    finally:
+        os.close(shared)
+        for program in (one, two):
+            program.kill()
+
+
 def test_count(paths, place, rounds=100):
     """Programs on both mounts take turns, and read what the last one wrote. They keep the file open."""
     with open(paths[0], "wb") as file:
@@ -636,7 +661,7 @@ def test():
         both = [demo.mnt, other]
         for tops in ([demo.mnt, demo.mnt], both):
             for name, part in (("flock", test_flock), ("fcntl", test_fcntl), ("ofd", test_ofd),
-                               ("interrupt", test_interrupt)):
+                               ("circle", test_ofd_circle), ("interrupt", test_interrupt)):
                 say(f"{name}, {len(set(tops))} mounts")
                 part([f"{top}/{name}{len(set(tops))}" for top in tops])
         test_queue([f"{top}/queue" for top in (other, demo.mnt)], demo.mount_pid())

@@ -74,6 +74,11 @@ static may_yield int set_lock(struct fuse_request *request, struct client_patien
     int result = take_lock(request, &file, &lock);
     if (result == 0)
         result = client_lock(file, &lock, patience);
+    /* Any process that has the open file may unlock. Only /proc tells of such a wait. */
+    if (result == -EDEADLK && fuse_caller_waits_for_ofd(request)) {
+        lock.in_no_circle = true;
+        result = client_lock(file, &lock, patience);
+    }
     return result < 0 ? result : fuse_reply(request, NULL, 0);
 }
 

@@ -332,6 +332,15 @@ bool fuse_caller_may_remove_xattr(const struct fuse_request *request)
     return number < 0 || is_among(number, calls, ARRAY_COUNT(calls));
 }
 
+/* The caller asks for a lock. So the call is fcntl or fcntl64, whatever its number. */
+bool fuse_caller_waits_for_ofd(const struct fuse_request *request)
+{
+    char text[FUSE_CALLER_TEXT];
+    unsigned command;
+    return call_read(request, false, text) && sscanf(text, "%*d %*x %x", &command) == 1 &&
+           command == F_OFD_SETLKW;
+}
+
 /* Calls that ask for attributes by no open file, and have no lock then. */
 static bool only_looks(long number)
 {

@@ -30,6 +30,8 @@ may_yield long fuse_caller_call(const struct fuse_request *request);
 /* Linux sends the requests of these calls for others, too. False: it is surely another call. */
 may_yield bool fuse_caller_may_chown(const struct fuse_request *request);
 may_yield bool fuse_caller_may_remove_xattr(const struct fuse_request *request);
+/* Is it surely in fcntl(F_OFD_SETLKW)? */
+may_yield bool fuse_caller_waits_for_ofd(const struct fuse_request *request);
 /* Has that call the lock of the inode whose attributes it asks for? by_file: the kernel has named
  * an open file. */
 may_yield enum fuse_lock_state fuse_caller_lock(const struct fuse_request *request, bool by_file);
