@@ -1,4 +1,5 @@
-/* Leases on names (src/meta/lease.c, recall.c, op_rename.c, src/front/fuse/notify.c, moved.c).
+/* Leases on names (src/meta/lease.c, recall.c, op_rename.c, src/front/fuse/notify.c, moved.c,
+ * valid.c).
  *
  * Modelled. Two mounts, and up to four names in two directories of one group. At first both
  * kernels keep all names that are there. A and B each make, remove or move a name, and B may do so
@@ -9,12 +10,13 @@
  * Time. A tick ends each lease that was asked for before it, and each wait for a mount (TICKS). A
  * directory rests while names in it are recalled. It may rest at any other time.
  * Rules. A lease on a directory covers each name for itself, and no kernel keeps that a name is
- * absent. These two, E2, E5, E6 and C6 of front/fuse/changed.c keep P1. E3 and the refusal of a
- * crossed change keep P2.
+ * absent. These two, E2, E5, E6, C6 of changed.c and Q2 of valid.c keep P1. E3 and the refusal of
+ * a crossed change keep P2.
  *
  * Left out.
- *  - Attributes, E1, E4, E7 to E9, E11, K6 and new primaries. They are in lease.pml. A recall of
- *    attributes also lets a name expire (front/fuse/names.c), and P1 has to hold without that.
+ *  - Attributes, E1, E4, E7 to E9, E11, most of K6, and new primaries. They are in lease.pml.
+ *    A recall of attributes also lets a name expire (front/fuse/names.c), and P1 has to hold
+ *    without that.
  *  - Directories in two groups (participant.c). No group sees that such recalls cross.
  *  - give_way in moved.c. It waits for 20 ms at most, so it only makes it rare that second tries
  *    meet. The rest of that file is about inodes that a kernel finds by two names.
@@ -38,6 +40,7 @@
  *  wrong: BUG_NO_KEEP_IN_ONE_DIRECTORY PRESENT=3 CHANGES=2
  *  wrong: BUG_KEPT_NAME_UNSEEN NAMES=3 CHANGES=2
  *  wrong: BUG_LEAVING_NAME_KEPT LOOKUPS=1 TICKS=1
+ *  wrong: BUG_MOVED_NAME_UNNOTED
  *  wrong: BUG_WAITS_LOCKED
  *  wrong: BUG_CROSSING_UNSEEN
  *  wrong: BUG_EARLIER_GOES_ON PRESENT=3
@@ -101,6 +104,7 @@ Recall recalls[4];
 typedef Kernel {
     byte entry[NONE + 1]; /* the inode that it has for each name; 0: none */
     byte valid;           /* names that it uses without a question */
+    byte noted;           /* names for which its mount has a row (valid.c) */
     byte locked           /* directories, by its change */
 };
 Kernel kernel[2];
@@ -116,6 +120,7 @@ byte leased;            /* a bit for each mount: its create has a lease, and no 
 byte looks_in;          /* the directory that it has locked */
 byte looks_at = NONE;   /* where its entry is by now */
 bit look_leased;
+byte look_asks;         /* its name, from the server's answer to the mount's */
 byte gone;              /* old names of A's renames, until a tick */
 
 bit has_begun;
@@ -204,6 +209,8 @@ inline forget(m, n) {
     if :: m == A && looks_at == n && !looks_in -> looks_at = NONE :: else fi
 }
 
+#define note(m, n, is_valid) add(kernel[m].noted, ((is_valid) -> BIT(n) : 0))
+
 inline learn(m, n, inode, is_leased) {
     kernel[m].entry[n] = inode; take(kernel[m].valid, BIT(n));
 #ifdef BUG_ABSENCE_KEPT
@@ -254,9 +261,13 @@ end:
         if
         :: from[ME] != NONE && !has(kernel[ME].valid, from[ME]) ->
             if :: kernel[ME].entry[from[ME]] != row[from[ME]] -> forget(ME, from[ME]) :: else fi;
-            grant(ME, from[ME], got); learn(ME, from[ME], row[from[ME]], got); got = 0
+            grant(ME, from[ME], got); note(ME, from[ME], got);
+            learn(ME, from[ME], row[from[ME]], got); got = 0
         :: else
         fi;
+#ifndef BUG_MOVED_NAME_UNNOTED
+        note(ME, to[ME], has(kernel[ME].noted, from[ME])); /* Q2 */
+#endif
         state[ME] = (from[ME] == NONE || kernel[ME].entry[from[ME]] -> ASKED : FAILED) }
 
     /* The verb. Each attempt takes a lease for its answer. */
@@ -286,6 +297,7 @@ end:
         if
         :: state[ME] == FAILED
         :: state[ME] == ANSWERED && from[ME] == NONE ->
+            note(ME, to[ME], leased >> ME & 1);
             forget(ME, to[ME]); learn(ME, to[ME], made, leased >> ME & 1)
         :: else -> move()
         fi;
@@ -306,7 +318,11 @@ end:
     do
     :: d_step { THIS.left && !THIS.awaited ->
         THIS.awaited = FIRST(THIS.left) & untold[holder]; take(THIS.left, FIRST(THIS.left)) }
-    :: d_step { THIS.awaited && !IS_BUSY(holder, THIS.awaited) ->
+    :: d_step { THIS.awaited & ~kernel[holder].noted -> /* the kernel is not told; K6 */
+        if :: DIRS(THIS.awaited) & BIT(to[holder]) -> take(leased, 1 << holder) :: else fi;
+        if :: holder == A && (DIRS(THIS.awaited) & look_asks) -> look_leased = 0 :: else fi;
+        THIS.awaited = 0 }
+    :: d_step { (THIS.awaited & kernel[holder].noted) && !IS_BUSY(holder, THIS.awaited) ->
         i = NAME_OF(THIS.awaited); forget(holder, i); THIS.awaited = 0 }
 #ifdef BUG_FORGETS_LATER
     :: d_step { THIS.awaited && IS_BUSY(holder, THIS.awaited) -> THIS.awaited = 0 }
@@ -347,9 +363,10 @@ end:
             looks_in = (kernel[A].entry[name] -> 0 : DIR(name)); looks_at = name; look = ASKED
         fi }
     :: atomic { look == ASKED ->
-        grant(A, name, look_leased); inode = row[name]; look = BEGUN }
+        grant(A, name, look_leased); inode = row[name]; look_asks = BIT(name); look = BEGUN }
     :: d_step { look == BEGUN -> /* the mount answers its kernel */
-        look_leased = look_leased && !IS_LEAVING; name = NONE; look = ANSWERED }
+        look_leased = look_leased && !IS_LEAVING; note(A, name, look_leased);
+        look_asks = 0; name = NONE; look = ANSWERED }
     :: d_step { look == ANSWERED ->
         if
         :: looks_at == NONE
@@ -365,7 +382,7 @@ end:
 
 inline tick() {
     leased = 0; look_leased = 0; gone = 0;
-    for (i : A .. B) { held[i] = 0; untold[i] = 0; kernel[i].valid = 0 }
+    for (i : A .. B) { held[i] = 0; untold[i] = 0; kernel[i].valid = 0; kernel[i].noted = 0 }
     for (i : 0 .. 3) { recalls[i].awaited = 0; recalls[i].granted = 0 }
     skip
 }
@@ -378,6 +395,7 @@ active proctype World()
             row[i] = (has(PRESENT, i) -> i + 1 : 0);
             learn(A, i, row[i], row[i]); learn(B, i, row[i], row[i])
         }
+        kernel[A].noted = PRESENT; kernel[B].noted = PRESENT;
         cover(A, DIRS(PRESENT)); cover(B, DIRS(PRESENT)); has_begun = 1
     }
 end:

@@ -20,6 +20,7 @@ from calls import AT_FDCWD, EXCHANGE, NOREPLACE, raw
 from cluster import Cluster, check, note, outcome
 
 FOLDERS, REMOVED = 60, 5
+TREE_FOLDERS, TREE_FILES = 20, 50
 NAMES = ["file", "file2", "link", "dir", "dir2", "new", "sub/file", "sub/dir", "sub/new"]
 APART_S = 0.002  # at most, between the two calls
 SLOW_S = 0.5
@@ -150,12 +151,36 @@ def both_remove(pool, tops):
     check(slow <= 3, "removals wait for each other")  # a busy machine may cause a few
 
 
+def all_remove(demo, tops):
+    """Four mounts remove one tree, as the ranks of a job do. They may stand still at first, but not in each directory (front/fuse/valid.c)."""
+    def remove(top):
+        slow = 0
+        for folder in range(TREE_FOLDERS):
+            for name in os.listdir(f"{top}/tree/{folder}"):
+                begin = time.monotonic()
+                check(outcome(lambda: os.unlink(f"{top}/tree/{folder}/{name}")) in ("ok", "ENOENT"), "a removal")
+                slow += time.monotonic() - begin > SLOW_S
+        return slow
+    for folder in range(TREE_FOLDERS):
+        os.makedirs(f"{tops[0]}/tree/{folder}")
+        for name in range(TREE_FILES):
+            os.mknod(f"{tops[0]}/tree/{folder}/{name}")
+    time.sleep(2.5)  # as above
+    with demo.second_mount(name="third") as third, demo.second_mount(name="fourth") as fourth, \
+            concurrent.futures.ThreadPoolExecutor(4) as pool:
+        slow = max(pool.map(remove, [*tops, third, fourth]))
+    note(f"four mounts have emptied {TREE_FOLDERS} directories, and one had {slow} calls of more than {SLOW_S} s")
+    check(not any(os.listdir(f"{tops[0]}/tree/{folder}") for folder in range(TREE_FOLDERS)), "all files are gone")
+    check(slow <= TREE_FOLDERS // 4, "removals wait for each other in many directories")
+
+
 def test():
     seed = int(sys.argv[2]) if sys.argv[2:] else random.getrandbits(32)
     random.seed(seed)
     demo, counts, wrong = Cluster(), collections.Counter(), []
     with demo.second_mount() as other, concurrent.futures.ThreadPoolExecutor(2) as pool:
         both_remove(pool, [f"{mnt}/removed" for mnt in (demo.mnt, other)])
+        all_remove(demo, [demo.mnt, other])
         end = time.monotonic() + (float(sys.argv[1]) if sys.argv[1:] else 10)
         while time.monotonic() < end:
             names = random.sample(NAMES, random.choice([2, 3]))

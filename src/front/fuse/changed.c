@@ -182,9 +182,11 @@ static struct fuse_leaving *leaving_of(struct fuse_front *front, uint64_t place)
     return &front->leaving[place % FUSE_WAITED];
 }
 
-void fuse_leaving_begins(struct fuse_front *front, const struct client_place *from)
+void fuse_leaving_begins(struct fuse_front *front, const struct client_place *from,
+                         const struct client_place *to)
 {
     leaving_of(front, fuse_hash_place(from))->renames++;
+    fuse_valid_moves(front, from, to);
 }
 
 void fuse_leaving_ends(struct fuse_front *front, const struct client_place *from)

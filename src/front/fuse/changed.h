@@ -70,8 +70,9 @@ uint64_t fuse_losing_begins(const struct fuse_request *request, const struct cli
 void fuse_losing_ends(const struct fuse_request *request, uint64_t ino, int result);
 /* True: the kernel must not take these attributes. */
 bool fuse_is_losing_name(const struct fuse_request *request, const struct wire_attr *attr);
-/* Around the verb of a rename. from: by the directory's inode. */
-void fuse_leaving_begins(struct fuse_front *front, const struct client_place *from);
+/* Around the verb of a rename. The places have the inodes of their directories. */
+void fuse_leaving_begins(struct fuse_front *front, const struct client_place *from,
+                         const struct client_place *to);
 void fuse_leaving_ends(struct fuse_front *front, const struct client_place *from);
 /* True: the kernel must not keep the name with this hash. */
 bool fuse_is_leaving(struct fuse_front *front, uint64_t place);

@@ -115,6 +115,7 @@ static may_yield uint64_t recall_ns(uint64_t locked_ns)
 {
     const uint64_t began_ns = env_now_ns();
     test.locked_ns = locked_ns;
+    test.front.resumed_ns = began_ns; /* so the name may be valid */
     fuse_serve_forget(&test.front, 1, slice_of("name", 4), false);
     const uint64_t took_ns = env_now_ns() - began_ns;
     fiber_sleep(locked_ns);

@@ -23,6 +23,7 @@
 #include "front/fuse/sizes.h"
 #include "front/fuse/sure.h"
 #include "front/fuse/through.h"
+#include "front/fuse/valid.h"
 
 enum {
     FUSE_IO_MAX = 1 << 20,
@@ -125,6 +126,7 @@ struct fuse_front {
     struct fuse_names files;             /* and all else */
     struct fuse_pins pins;
     struct fuse_sures sures;
+    struct fuse_valid valid;
     struct list holds; /* files that LOOKUP holds open for an OPEN (again.c) */
     uint32_t hold_count;
     struct fuse_opener openers[FUSE_AGAIN_COUNT]; /* by thread (again.c) */
@@ -229,7 +231,8 @@ may_yield int fuse_reply(struct fuse_request *request, const void *data, uint32_
 may_yield int fuse_reply_error(struct fuse_request *request, int error);
 may_yield int fuse_reply_written(struct fuse_request *request, uint32_t bytes);
 may_yield int fuse_reply_data(struct fuse_request *request, const struct client_data *data);
-may_yield int fuse_reply_entry(struct fuse_request *request, const struct wire_attr *attr);
+may_yield int fuse_reply_entry(struct fuse_request *request, struct slice name,
+                               const struct wire_attr *attr);
 /* The same with this node. The kernel may keep neither the name nor the attributes. */
 may_yield int fuse_reply_node(struct fuse_request *request, const struct wire_attr *attr,
                               uint64_t node);
@@ -237,9 +240,9 @@ void fuse_attr_encode(const struct wire_attr *attr, struct fuse_attr *ret_attr);
 /* The number that programs see. With inode32, different inodes may have the same. */
 uint64_t fuse_shown_ino(const struct fuse_front *front, uint64_t ino);
 /* For a reply that is sent without a yield in between: what the kernel is told, and how long it may
- * use that. The name is one in the directory of the request. */
-void fuse_entry_encode(struct fuse_request *request, const struct wire_attr *attr,
-                       struct fuse_entry_out *ret_entry);
+ * use that. The name is one in the directory of the request; empty: it is not known. */
+void fuse_entry_encode(struct fuse_request *request, struct slice name,
+                       const struct wire_attr *attr, struct fuse_entry_out *ret_entry);
 void fuse_attr_out_encode(struct fuse_request *request, const struct wire_attr *attr,
                           struct fuse_attr_out *ret_attr);
 

@@ -146,7 +146,7 @@ static void attr_layout_body(void)
                              .ctime = file_time_at(0)};
     struct fuse_entry_out entry;
     struct fuse_request request = {.front = &front, .begun_ns = env_now_ns()};
-    fuse_entry_encode(&request, &attr, &entry);
+    fuse_entry_encode(&request, slice_of("a", 1), &attr, &entry);
     const uint8_t expect[] = {
         8,    7,    6,    5,    4,    3,    2,    1,    0, 0, 0, 0,
         0,    0,    0,    0, /* node id, generation */

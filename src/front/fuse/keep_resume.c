@@ -164,7 +164,7 @@ static may_yield bool opened_before(struct fuse_request *request)
     }
     client_file_attr(file, &attr);
     if (creates)
-        fuse_entry_encode(request, &attr, &out.entry);
+        fuse_entry_encode(request, (struct slice){0}, &attr, &out.entry);
     result = creates ? fuse_reply(request, &out, sizeof out)
                      : fuse_reply(request, &out.open, sizeof out.open);
     log_debug("fuse-reopen", "ino=%llx answer=%s", (unsigned long long)attr.ino,

@@ -188,6 +188,7 @@ static may_yield void note_crossed(struct fuse_request *request, const struct cl
 {
     note_try(request, from, to);
     *crossed_place(request) = request->head.pid + 1;
+    fuse_valid_crossed(request);
     fuse_forget_attr(request, request->head.nodeid);
 }
 
@@ -597,5 +598,5 @@ int fuse_reply_dir(struct fuse_request *request, const struct client_place *plac
     if (stays && fuse_inode_find(front, attr->ino))
         return reply_to_move(request, &there, attr);
     fuse_note_name(request, place, attr);
-    return fuse_reply_entry(request, attr);
+    return fuse_reply_entry(request, place->name, attr);
 }

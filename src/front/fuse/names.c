@@ -8,7 +8,7 @@
  *
  * Way. We remember the last name of each inode that the kernel got. A LOOKUP brings attributes. So
  * when the attributes are recalled, the name expires too, and the kernel asks before it uses it.
- * A file's name is never valid for longer than its attributes (fuse_entry_encode).
+ * A file's name is never valid for longer than its attributes (valid.c).
  *
  * Limits. Of a file with several names only the last one expires; the others do when their lease
  * ends. So does the name of a directory whose attributes were not leased. The table of files has
@@ -130,9 +130,11 @@ void fuse_expire_name(struct fuse_front *front, uint64_t ino)
     bool *expired = dir && dir->placed ? &dir->expired : file ? &file->expired : NULL;
     if (!expired || *expired || !front->expires)
         return;
-    *expired = true;
     const struct client_place place =
         dir ? dir->place : (struct client_place){file->dir, slice_of(file->name, file->bytes)};
+    if (!fuse_may_be_valid(front, &place))
+        return;
+    *expired = true;
     struct fuse_notice *notice = fuse_forget_name(front, place.dir, place.name, FUSE_EXPIRE_ONLY);
     (void)fuse_notice_await(notice, env_now_ns() + EXPIRE_NS);
     fuse_notice_put(notice);

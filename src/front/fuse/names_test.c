@@ -111,6 +111,10 @@ static void owners_body(void)
     start();
     note(1, "file", 10, S_IFREG);
     note(1, "dir", 11, S_IFDIR);
+    test.front.expires = true;
+    CHECK(expires(10, 1, NULL));          /* the name is not valid */
+    test.front.resumed_ns = env_now_ns(); /* so all may be */
+    test.front.expires = false;
     CHECK(expires(10, 1, NULL)); /* an older kernel would drop the name */
     test.front.expires = true;
     CHECK(expires(10, 1, "file") && expires(11, 1, "dir") && expires(12, 1, NULL));

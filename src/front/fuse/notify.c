@@ -5,7 +5,7 @@
  * request may wait for us. A name is forgotten when nobody is at work in its directory, and that
  * work may be a request of ours that waits for another mount, which waits for this very
  * notification. So these leave through a thread of the kernel (device->notify), and a recall waits
- * for a name only as long as the kernel may use it anyway.
+ * for a name only as long as the kernel may use it anyway (valid.c).
  *
  * With FUSE_FEATURE_EPOCH a recall waits for a name only for a moment. Then the kernel is told to
  * forget all names, which takes no lock. But Linux then unmounts what is mounted on any of them
@@ -27,8 +27,8 @@
  *
  * Some notifications come too early. The kernel learns of an inode only when the program runs on
  * that has asked for its name. Before that it says that it does not know the inode, and would
- * believe our old answer later. So it is told again, for ANSWER_LATE_NS after that answer. About an
- * inode that it knows, it drops such answers itself.
+ * believe our old answer later. So it is told again, for ANSWER_LATE_NS after that answer, or until
+ * its FORGET (pins.c). About an inode that it knows, it drops such answers itself.
  *
  * Limits. A store counts as arrived after STORE_NS in any case.
  *
@@ -610,14 +610,15 @@ void fuse_serve_forget(void *context, uint64_t ino, struct slice name, bool page
     /* Later answers grant nothing old (K6 in client/known.c), and may be of other inodes. */
     const uint64_t late_ns = *fuse_named_ns(front, ino) + ANSWER_LATE_NS;
     while (forget_inode(front, front->devices[0], ino, pages ? 0 : -1, 0) == -ENOENT &&
-           env_now_ns() < late_ns) {
+           env_now_ns() < late_ns && !fuse_pins_all_forgotten(front, ino)) {
         fiber_sleep(pause_ns);
         pause_ns *= 2;
     }
     fuse_drop_ends(front, &drop);
     if (name.bytes == 0 && !pages)
         fuse_expire_name(front, ino);
-    if (name.bytes == 0 || name.bytes > META_NAME_MAX)
+    if (name.bytes == 0 || name.bytes > META_NAME_MAX ||
+        !fuse_may_be_valid(front, &(struct client_place){ino, name}))
         return;
     uint64_t deadline_ns = env_now_ns() + client_keep_max_ns(front->client);
     struct fuse_notice *notice = fuse_forget_name(front, ino, name, 0);

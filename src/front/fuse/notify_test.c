@@ -258,7 +258,7 @@ static void body(void)
     const struct wire_attr listed = {.ino = test.ino, .mode = S_IFREG, .size = 5000};
     struct fuse_request request = test_request(&test.front, &test.device);
     struct fuse_entry_out entry;
-    fuse_entry_encode(&request, &listed, &entry);
+    fuse_entry_encode(&request, slice_of("a", 1), &listed, &entry);
     test.size = entry.attr.size;
     CHECK(kernel_ask(200, BEFORE_SENT) == 200);
 

@@ -62,7 +62,7 @@ static bool listing_add(struct listing *listing, const struct client_dirent *ent
     if (entry->attr_valid && !needs_lookup(request, entry)) {
         fuse_note_name(request, &(struct client_place){request->head.nodeid, entry->name},
                        &entry->attr);
-        fuse_entry_encode(request, &entry->attr, &out);
+        fuse_entry_encode(request, entry->name, &entry->attr, &out);
     }
     if (listing->plus)
         writer_put(&listing->writer, &out, sizeof out);

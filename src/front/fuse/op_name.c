@@ -33,7 +33,7 @@ static may_yield int reply_made(struct fuse_request *request, const struct clien
         return result;
     fuse_note_name(request, place, attr);
     fuse_name_changed(request, request->node, place);
-    return fuse_reply_entry(request, attr);
+    return fuse_reply_entry(request, place->name, attr);
 }
 
 /* The same; it was to remove the name. */
@@ -90,7 +90,7 @@ int fuse_op_lookup(struct fuse_request *request)
         fuse_forget_attr(request, attr.ino); /* the kernel drops ours, and asks again */
     else if (result == 0 && !asks_again)
         (void)fuse_tell_size(request, &attr);
-    return result < 0 ? result : fuse_reply_entry(request, &attr);
+    return result < 0 ? result : fuse_reply_entry(request, place.name, &attr);
 }
 
 int fuse_op_readlink(struct fuse_request *request)
@@ -230,9 +230,9 @@ static may_yield int rename_to(struct fuse_request *request, uint64_t target, ui
     if (!(flags & META_RENAME_EXCHANGE))
         fuse_victims_name(request, &victims);
     const uint64_t losing = flags & META_RENAME_EXCHANGE ? 0 : fuse_losing_begins(request, &there);
-    fuse_leaving_begins(request->front, &from);
+    fuse_leaving_begins(request->front, &from, &to);
     if (flags & META_RENAME_EXCHANGE)
-        fuse_leaving_begins(request->front, &to);
+        fuse_leaving_begins(request->front, &to, &from);
     fuse_owner_claim_names(request, &from, &to);
     result = client_rename(request->front->client, &request->cred, &from, &to, flags);
     if (fuse_owner_removes(request, result, &from, &to))
@@ -310,5 +310,5 @@ int fuse_op_link(struct fuse_request *request)
         fuse_tail_secure(request, &attr, 0);
         fuse_note_size(request->front, &attr);
     }
-    return fuse_reply_entry(request, &attr);
+    return fuse_reply_entry(request, place.name, &attr);
 }

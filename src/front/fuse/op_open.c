@@ -196,7 +196,7 @@ int fuse_op_open(struct fuse_request *request)
 
 /* A file that was made, or that CREATE found. */
 static may_yield int reply_created(struct fuse_request *request, const struct fuse_create_in *in,
-                                   struct client_file *file)
+                                   struct slice name, struct client_file *file)
 {
     struct {
         struct fuse_entry_out entry;
@@ -217,7 +217,7 @@ static may_yield int reply_created(struct fuse_request *request, const struct fu
     }
     fuse_note_size(request->front, &attr);
     fuse_note_open(request->front, file, true);
-    fuse_entry_encode(request, &attr, &out.entry);
+    fuse_entry_encode(request, name, &attr, &out.entry);
     open_encode(request, file, in->flags, &out.open);
     fuse_keep_file(&request->front->handles, request->head.unique, &out.open);
     result = fuse_reply(request, &out, sizeof out);
@@ -246,7 +246,7 @@ int fuse_op_create(struct fuse_request *request)
     client_file_attr(file, &attr);
     fuse_note_name(request, &place, &attr);
     fuse_name_changed(request, request->node, &place);
-    return reply_created(request, &in, file);
+    return reply_created(request, &in, place.name, file);
 }
 
 /* The name that comes with it means nothing. */
@@ -264,7 +264,7 @@ int fuse_op_tmpfile(struct fuse_request *request)
     fuse_owner_makes(request, in.mode);
     result = client_tmpfile(request->front->client, &request->cred, request->head.nodeid,
                             in.mode & 07777, &file);
-    return result < 0 ? result : reply_created(request, &in, file);
+    return result < 0 ? result : reply_created(request, &in, (struct slice){0}, file);
 }
 
 /* It is registered like a file, so that it stays usable when it is removed. Offsets say where a

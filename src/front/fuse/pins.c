@@ -100,6 +100,11 @@ void fuse_pins_forget(struct fuse_front *front, uint64_t node, uint64_t lookups)
     waitq_wake_all(&front->pins.forgot);
 }
 
+bool fuse_pins_all_forgotten(const struct fuse_front *front, uint64_t node)
+{
+    return fuse_features_use(&front->features, FUSE_FEATURE_PINS) && !count_find(front, node);
+}
+
 /* I1. Leave those in inos that the kernel may have. Returns how many. */
 static may_yield uint32_t keep_known(struct fuse_front *front, uint64_t *inos, uint32_t count)
 {

@@ -259,10 +259,10 @@ int fuse_reply_data(struct fuse_request *request, const struct client_data *data
     return send_reply(request, parts, 1 + (int)data->part_count, 0);
 }
 
-int fuse_reply_entry(struct fuse_request *request, const struct wire_attr *attr)
+int fuse_reply_entry(struct fuse_request *request, struct slice name, const struct wire_attr *attr)
 {
     struct fuse_entry_out entry;
-    fuse_entry_encode(request, attr, &entry);
+    fuse_entry_encode(request, name, attr, &entry);
     fuse_told(request, attr);
     return fuse_reply(request, &entry, sizeof entry);
 }
@@ -322,19 +322,12 @@ uint64_t fuse_shown_ino(const struct fuse_front *front, uint64_t ino)
     return fuse_fold_ino(ino, front->options.inode32);
 }
 
-void fuse_entry_encode(struct fuse_request *request, const struct wire_attr *attr,
-                       struct fuse_entry_out *ret_entry)
+void fuse_entry_encode(struct fuse_request *request, struct slice name,
+                       const struct wire_attr *attr, struct fuse_entry_out *ret_entry)
 {
     struct client *client = request->front->client;
-    uint64_t asked_ns = request->begun_ns;
-    uint64_t attr_ns = fuse_keep_attr_ns(request, attr);
-    uint64_t name_ns = client_keep_name_ns(client, request->head.nodeid, attr, asked_ns);
-    if (!S_ISDIR(attr->mode))
-        name_ns = MIN(name_ns, attr_ns); /* names.c */
-    if (request->node != request->head.nodeid)
-        name_ns = 0; /* D1 in inodes.c */
-    if (request->looked_up != 0 && fuse_is_leaving(request->front, request->looked_up))
-        name_ns = 0; /* C6 in changed.c */
+    const uint64_t attr_ns = fuse_keep_attr_ns(request, attr);
+    const uint64_t name_ns = fuse_keep_name_ns(request, name, attr, attr_ns);
     fuse_inode_told(request->front, attr->ino, attr, 1);
     fuse_pins_told(request->front, attr->ino);
     fuse_sure_told(request, attr->ino, attr, 1);
