@@ -76,6 +76,8 @@ void client_pages_give(struct client_inode *pages);
  * for pages. client_is_paged: may the inode have pages beside such files? */
 void client_pages_read(struct client_file *file);
 bool client_is_paged(const struct client_file *file);
+/* The last client_append of the file said that more may follow, but its call has ended. */
+void client_append_ended(struct client_file *file);
 /* Latches, for a kernel that changes pages by itself after an answer. While a file has a latch,
  * no recall of its write lease is answered. The recall calls fn with the context of
  * client_on_forget, and the adapter then has to take the latch off in bounded time. Once fn is set,

@@ -37,6 +37,12 @@ static may_yield int append_inode(struct client_inode *inode, struct buf_slice d
     return result;
 }
 
+void client_append_ended(struct client_file *file)
+{
+    held_more(file->inode, false);
+    waitq_wake_all(&file->inode->held.wait);
+}
+
 int client_append(struct client_file *file, struct buf_slice data, bool more)
 {
     if (data.bytes > CLIENT_IO_MAX)

@@ -214,6 +214,44 @@ def appends(one, two, rounds=300):
               "not appended")
 
 
+def append_records(path, letter, buffers, size, count):
+    """Each record is one call. Its buffers begin at pages."""
+    file, record = os.open(path, os.O_WRONLY | os.O_APPEND), [mmap.mmap(-1, size) for _ in range(buffers)]
+    for buffer in record:
+        buffer.write(letter * size)
+    for _ in range(count):
+        check(os.writev(file, record) == buffers * size, "a whole record")
+
+
+def append_until(path, stop, seconds):
+    """As dd bs=1M does behind a slow pipe. True: it was told to stop in time."""
+    file, block, end = os.open(path, os.O_WRONLY | os.O_APPEND), mmap.mmap(-1, 1 << 20), time.monotonic() + seconds
+    while time.monotonic() < end and not stop.wait(0.01):
+        os.write(file, block)
+    return stop.is_set()
+
+
+def look_at_appended(own, path, stop):
+    cluster.wait_for(lambda: os.stat(own).st_size > 2 << 20, 20, "the first appends")
+    os.stat(path)
+    stop.set()
+
+
+def parts_of_appends(one, two):
+    """Linux cuts these calls into parts. Another mount gets the file between two calls, and only then (front/fuse/append.c)."""
+    for buffers, size, count in (300, 80, 40), (1024, 80, 20), (1, 2 << 20, 12):
+        cluster.put(f"{one}/records", b"")
+        together(*[(append_records, f"{top}/records", letter, buffers, size, count) for top, letter in ((one, b"a"), (two, b"b"))])
+        text, record = cluster.read(f"{one}/records"), buffers * size
+        whole = [text[at:at + record] for at in range(0, len(text), record)]
+        check(sorted(whole) == [b"a" * record] * count + [b"b" * record] * count, f"records of {buffers} times {size} bytes are whole")
+    cluster.put(f"{one}/records", b"")
+    stop = multiprocessing.Event()
+    in_time, _ = together((append_until, f"{one}/records", stop, 5), (look_at_appended, f"{one}/records", f"{two}/records", stop))
+    check(in_time, "a stat ends while another mount appends")
+    os.unlink(f"{one}/records")
+
+
 def copy_file(source, target, then=lambda: None):
     """All of an open file to another one, by the kernel's own call; then() after the first part."""
     at, size = 0, os.fstat(source).st_size
@@ -995,6 +1033,7 @@ def parts(demo, one, two):
         "mappings": lambda: mappings(one, two),
         "moved": lambda: moved_directories(one, two),
         "appends": lambda: appends(one, two),
+        "parts of appends": lambda: parts_of_appends(one, two),
         "resized": lambda: resized(one, two),
         "copies": lambda: copies(demo, one, two),
         "copies crosswise": lambda: copies_crosswise(one, two),

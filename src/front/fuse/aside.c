@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 /* Reads of /proc that may block.
  *
- * Problem. execve(2) holds a lock (exec_update_lock) that readers of /proc/PID/syscall and
- * /proc/PID/stat wait for. In older kernels it waits for the mount meanwhile: for asynchronous
+ * Problem. execve(2) holds a lock (exec_update_lock) that readers of "syscall", "stat" and "io" in
+ * /proc/PID wait for. In older kernels it waits for the mount meanwhile: for asynchronous
  * writes, and for the close of files. If the reactor read such a file then, both would hang.
  *
  * Way. A thread that waits for our answer cannot come to an exec, so the reactor reads its files
@@ -41,6 +41,7 @@ struct look {
     struct fuse_aside *aside;
     struct waitq wait;
     uint32_t thread;
+    char name[FUSE_ASIDE_NAME];
     bool running; /* its fiber does */
     bool done;
     bool left; /* by its request: its fiber frees it */
@@ -84,7 +85,7 @@ static void look_free(struct look *look)
 static int64_t on_helper(void *arg)
 {
     struct look *look = arg;
-    return fuse_thread_read(look->thread, "syscall", look->text);
+    return fuse_thread_read(look->thread, look->name, look->text);
 }
 
 static may_yield void look_fiber(void *arg)
@@ -125,13 +126,15 @@ void fuse_aside_call(struct fuse_aside *aside, int64_t (*fn)(void *arg), void *a
         (void)blocking_call(aside->helpers, fn, arg);
 }
 
-bool fuse_aside_read(struct fuse_aside *aside, uint32_t thread, char text[FUSE_CALLER_TEXT])
+bool fuse_aside_read(struct fuse_aside *aside, uint32_t thread, const char *name,
+                     char text[FUSE_CALLER_TEXT])
 {
     if (aside->left_count >= HELPERS_MAX || !has_helpers(aside))
         return false;
     struct look *look = mem_zalloc(sizeof *look);
     look->aside = aside;
     look->thread = thread;
+    snprintf(look->name, sizeof look->name, "%s", name);
     waitq_init(&look->wait);
     list_push_back(&aside->looks, &look->link);
     look_await(look);

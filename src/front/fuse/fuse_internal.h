@@ -8,6 +8,7 @@
 #include "client/pins.h"
 #include "front/fuse/acls.h"
 #include "front/fuse/again.h"
+#include "front/fuse/append.h"
 #include "front/fuse/changed.h"
 #include "front/fuse/device.h"
 #include "front/fuse/inodes.h"
@@ -78,7 +79,7 @@ struct fuse_waited {
 struct fuse_waits {
     struct fuse_waited threads[FUSE_WAITED];
     struct fuse_waited inodes[FUSE_WAITED];
-    struct fuse_waited background; /* W6 in patience.c */
+    struct fuse_waited background; /* W5 in patience.c */
     struct fuse_waited silence;    /* of all servers; who is 0 */
 };
 
@@ -115,6 +116,7 @@ struct fuse_front {
     struct fuse_latch latches[FUSE_WAITED]; /* by inode */
     struct list latch_waiters;
     struct fiber_mutex append_turns[FUSE_WAITED]; /* by inode */
+    struct fuse_appender appenders[FUSE_WAITED];  /* by thread */
     struct fuse_waits *waits;                     /* in the kept memory */
     struct timer silence_watch;                   /* silence.c */
     uint64_t resumed_ns;     /* when this daemon took over; 0: it is the first */

@@ -336,7 +336,7 @@ static bool ends_with(uint32_t count, uint64_t fh, uint64_t other_fh)
     return ended;
 }
 
-/* W6 in patience.c */
+/* W5 in patience.c */
 static void held_back_body(void)
 {
     const uint64_t fh = start();

@@ -233,11 +233,9 @@ static may_yield int write_part(struct fuse_request *request, struct client_file
     int result = asks ? 1 : client_write_alone(file, in->offset, data);
     if (result != 1)
         return result;
-    bool appends = fuse_caller_appends(request, file, in); /* others may have moved the end */
+    const enum fuse_append kind = fuse_append_of(request, file, in, is_direct(file, in));
+    const bool appends = kind != FUSE_NO_APPEND, more = kind == FUSE_APPEND_MAY_GO_ON;
     in->flags = appends ? in->flags | O_APPEND : in->flags & ~(uint32_t)O_APPEND;
-    /* The kernel also cuts a write through pages at the end of a page that it lacks. */
-    bool more = in->size > request->front->features.io_bytes - 4096 ||
-                (!is_direct(file, in) && (in->offset + in->size) % 4096 == 0);
     struct fuse_edit edit;
     fuse_edit_begins(request, &edit, request->head.nodeid);
     result = appends ? client_append(file, data, more) : client_write(file, in->offset, data);

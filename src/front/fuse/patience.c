@@ -21,9 +21,7 @@
  * W3. Requests that are answered soon are not disturbed by signals (I5 in fuse.c).
  * W4. The reactor reads "stat" and "syscall" only of a thread that cannot be in the middle of an
  *     exec (aside.c). "status" takes no lock.
- * W5. Writes to one file learn in the order of their coming whether they append. The kernel sends
- *     all parts of an asynchronous write at once, and only some of them have to wait for /proc.
- * W6. The kernel has only FUSE_BACKGROUND_MAX reads of pages, writebacks and RELEASEs under way.
+ * W5. The kernel has only FUSE_BACKGROUND_MAX reads of pages, writebacks and RELEASEs under way.
  *     Others wait there, and we do not know since when. If all these places were taken and no
  *     server answers, the next ones have waited with the vain ones. A write(2) is never held back.
  *     A writeback counts so only for HELD_NS after the first vain one, because its bytes are lost.
@@ -109,7 +107,7 @@ static uint64_t first_ns(const struct fuse_request *request)
     if (!fuse_may_be_background(request) ||
         (!client_is_silent(client) && map_client_view(client_map(client))))
         return own_ns;
-    const uint64_t crowd_ns = since_ns(&waits->background, KERNEL, from_ns); /* W6 */
+    const uint64_t crowd_ns = since_ns(&waits->background, KERNEL, from_ns); /* W5 */
     const uint64_t held_ns = crowd_ns + client_options_of(client)->io_timeout_ns + HELD_NS;
     const bool was_held =
         request->head.opcode != FUSE_WRITE || (fuse_is_writeback(request) && from_ns < held_ns);
@@ -268,7 +266,7 @@ static may_yield bool call_read_once(const struct fuse_request *request, bool ru
     if (request->replied)
         return false;
     if ((runs_on || request->again) && request->device->aside)
-        return fuse_aside_read(request->device->aside, request->head.pid, text);
+        return fuse_aside_read(request->device->aside, request->head.pid, "syscall", text);
     return fuse_thread_read(request->head.pid, "syscall", text);
 }
 
@@ -432,21 +430,18 @@ int fuse_caller_rwf(const struct fuse_request *request, bool runs_on)
                : 0;
 }
 
-/* W5. The kernel turns RWF_APPEND into an offset, that of the end as it knows it, and does not tell
- * of RWF_NOAPPEND either. */
-bool fuse_caller_appends(const struct fuse_request *request, const struct client_file *file,
-                         const struct fuse_write_in *in)
+uint64_t fuse_caller_buffers(const struct fuse_request *request, bool runs_on)
 {
-    struct fiber_mutex *turn =
-        &request->front->append_turns[hash_u64(request->head.nodeid) % FUSE_WAITED];
-    struct wire_attr attr;
-    fiber_mutex_lock(turn);
-    client_file_attr(file, &attr);
-    const bool at_end = (in->flags & O_APPEND) && in->offset == attr.size;
-    /* Only a direct write can be asynchronous. O_DIRECT does not tell: fcntl changes it. */
-    const int flags = at_end ? 0 : fuse_caller_rwf(request, in->write_flags & FUSE_WRITE_LOCKOWNER);
-    fiber_mutex_unlock(turn);
-    return in->flags & O_APPEND ? !(flags & RWF_NOAPPEND) : (flags & RWF_APPEND) != 0;
+    static const long plain[] = {SYS_write, SYS_pwrite64};
+    static const long gathering[] = {SYS_writev, SYS_pwritev, SYS_pwritev2};
+    char text[FUSE_CALLER_TEXT];
+    long number;
+    unsigned third;
+    if (!call_read(request, runs_on, text) || sscanf(text, "%ld %*x %*x %x", &number, &third) != 2)
+        return 0;
+    return is_among(number, gathering, ARRAY_COUNT(gathering))
+               ? third
+               : is_among(number, plain, ARRAY_COUNT(plain));
 }
 
 bool fuse_thread_renames(const struct fuse_request *request)
