@@ -25,7 +25,7 @@
  *     hold for a mount that has waited long itself, or it would make one call in each round.
  *
  * Limits. Reads of the kernel's pages and stores into them are not seen, so they prolong no turn.
- * Who only looks waits, too, if a rival has asked before him. */
+ * Who only looks waits for the end of one turn, if a rival has asked before him. */
 #include "client/turn.h"
 
 #include "base/assert.h"

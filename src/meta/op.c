@@ -37,7 +37,8 @@ struct rival {
     struct list link; /* in mg->rivals, the oldest first */
     uint64_t ino;
     uint64_t session;
-    bool changes;
+    bool looks;   /* it only reads the row, and so takes no turn */
+    bool changes; /* it is a change, and has been through a recall */
 };
 
 static void rival_waits(struct meta_group *mg, struct rival *rival)
@@ -338,7 +339,7 @@ int op_inode(struct meta_op *op, uint64_t ino, struct disk_inode *ret_row)
 {
     if (op->req->snapshot)
         return op_peek_inode(op, ino, ret_row);
-    struct rival rival = {.ino = ino, .session = op->req->session};
+    struct rival rival = {.ino = ino, .session = op->req->session, .looks = true};
     list_init(&rival.link);
     const int result = read_unwritten(op, &rival, ret_row);
     rival_ends(op->mg, &rival);
@@ -505,7 +506,7 @@ static void keep_names(const struct meta_op *op)
         lease_keep(&op->service->leases, &from, req->session, env_now_ns());
 }
 
-static may_yield int attempt(struct meta_op *op, const struct meta_verb *verb)
+static may_yield int attempt(struct meta_op *op, const struct meta_verb *verb, struct rival *rival)
 {
     struct meta_txn txn;
     op->now = file_time_at(group_wall_ns(op->mg->group));
@@ -548,6 +549,7 @@ static may_yield int attempt(struct meta_op *op, const struct meta_verb *verb)
     if (result != -ERR_LEASED && !(late && recall_due(op->mg, &txn.change)))
         return result;
     if (txn.change.written != 0) {
+        rival_waits(op->mg, rival); /* the holder may ask again before the recall has ended */
         int recalled = writer_recall(op, txn.change.written);
         return recalled < 0 ? recalled : result;
     }
@@ -567,12 +569,12 @@ static bool has_rival(const struct meta_op *op)
 
 bool op_is_overtaking(const struct meta_op *op)
 {
-    const struct rival *rival;
+    const struct rival *rival, *next = NULL;
     list_for_each (rival, &op->mg->rivals, link) {
-        if (rival->ino == op->req->ino)
-            return rival->session != op->req->session;
+        if (rival->ino == op->req->ino && (!next || (rival->looks && !next->looks)))
+            next = rival;
     }
-    return false;
+    return next && next->session != op->req->session;
 }
 
 void op_await_rivals(struct meta_op *op)
@@ -582,13 +584,22 @@ void op_await_rivals(struct meta_op *op)
         (void)waitq_wait(&op->mg->rival_gone, until_ns);
 }
 
+/* L8 in writer.c. A pause would leave the lease unused when the request's turn has come. */
+static may_yield void await_turn(struct meta_op *op)
+{
+    const uint64_t until_ns = env_now_ns() + RETRY_PAUSE_MAX_US * NS_PER_US;
+    while (!op->mg->dead && op_is_overtaking(op) && waitq_wait(&op->mg->rival_gone, until_ns) == 0)
+        continue;
+}
+
 /* Run the verb until it is not aborted. The pauses grow, so that rivals do not collide again. */
 static may_yield int change_on(struct meta_op *op, const struct meta_verb *verb,
                                struct rival *rival)
 {
     uint64_t pause_us = RETRY_PAUSE_MIN_US;
     for (;;) {
-        int result = attempt(op, verb);
+        op->is_early = false;
+        int result = attempt(op, verb, rival);
         if (result == -ERR_SHALLOW) {
             result = clone_fill_any(op->mg, op->shallow, op->deadline_ns);
             if (result == 0)
@@ -596,13 +607,16 @@ static may_yield int change_on(struct meta_op *op, const struct meta_verb *verb,
         }
         if (result != -ERR_TXN_ABORTED && result != -ERR_LEASED)
             return result;
-        if (result == -ERR_LEASED)
+        if (result == -ERR_LEASED || op->is_early)
             rival_waits(op->mg, rival);
+        rival->changes |= result == -ERR_LEASED;
         if (op->mg->dead)
             return -ERR_NOT_PRIMARY;
         if (env_now_ns() >= op->deadline_ns)
             return -ERR_BUSY;
-        if (result == -ERR_LEASED)
+        if (op->is_early)
+            await_turn(op);
+        if (result == -ERR_LEASED || op->is_early)
             continue; /* nobody uses it any more */
         fiber_sleep((pause_us / 2 + random_below(&op->mg->random, pause_us)) * NS_PER_US);
         pause_us = MIN(2 * pause_us, (uint64_t)RETRY_PAUSE_MAX_US);
@@ -611,7 +625,7 @@ static may_yield int change_on(struct meta_op *op, const struct meta_verb *verb,
 
 static may_yield int change(struct meta_op *op, const struct meta_verb *verb)
 {
-    struct rival rival = {.ino = op->req->ino, .session = op->req->session, .changes = true};
+    struct rival rival = {.ino = op->req->ino, .session = op->req->session};
     list_init(&rival.link);
     int result = change_on(op, verb, &rival);
     rival_ends(op->mg, &rival);

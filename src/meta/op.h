@@ -51,6 +51,7 @@ struct meta_op {
     bool locks;       /* it reads rows under locks, as changing verbs do */
     bool windows;     /* it lets a client write further than was asked for (quota.c), */
     bool tight;       /* which is not to be: there is no room for that */
+    bool is_early;    /* others have waited longer for the write lease (L8 in writer.c) */
     bool grows;       /* the verb is GROW: it is for those who share a write lease, too */
     bool blind;       /* its user may not search a directory that it has locked */
     uint64_t shallow; /* after -ERR_SHALLOW: what has to be filled (clone.c) */
@@ -165,7 +166,8 @@ must_check int op_check_use(const struct meta_op *op, uint64_t ino, const struct
                             uint32_t right);
 /* Wait for a moment while another session's change of the inode has leases recalled. */
 may_yield void op_await_rivals(struct meta_op *op);
-/* Has a request of another session waited longer for a recall of the inode? */
+/* Does a request of another session come first, among those that wait for a recall of the inode?
+ * Those that only look at it do, and then the oldest. */
 bool op_is_overtaking(const struct meta_op *op);
 /* Register an open file of the session that asks. Returns its id. */
 uint64_t op_register_open(struct meta_op *op, uint64_t ino);

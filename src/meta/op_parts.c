@@ -21,7 +21,7 @@ uint64_t op_register_open(struct meta_op *op, uint64_t ino)
         .ino = ino,
         .id = op->req->open_id,
         .access = op->req->flags & (META_READS | META_WRITES | META_EXECS | META_BY_PROGRAM |
-                                    META_PAGES | META_UNWRITTEN),
+                                    META_PAGES | META_UNWRITTEN | META_APPENDS),
     };
     if (op->mg->dead)
         return 0; /* the request fails (M4) */

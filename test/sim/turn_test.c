@@ -216,6 +216,7 @@ static bool run_seed(uint64_t seed, bool asked)
     passed = passed && await_all(run);
     const uint32_t moves = run->moves;
     const uint64_t longest_ns = run->longest_ns;
+    passed = passed && run->look_ns < ROUND_NS / (run->count - 1) + ROUND_NS / 10; /* one turn */
     sim_run_for(run->cluster.sim, ROUND_NS); /* the last turn ends */
     run->looks = 0;
     run->look_ns = 0;

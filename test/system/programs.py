@@ -252,6 +252,27 @@ def parts_of_appends(one, two):
     os.unlink(f"{one}/records")
 
 
+def append_busily(path, start, seconds):
+    file, count = os.open(path, os.O_WRONLY | os.O_APPEND), 0
+    start.wait()
+    end = time.monotonic() + seconds
+    while time.monotonic() < end:
+        count += os.write(file, b"x" * 100) // 100
+    return count
+
+
+def crowded_log(demo, one, two):
+    """Eight mounts append without a pause, and each has its share (L8 in meta/writer.c)."""
+    with contextlib.ExitStack() as stack:
+        tops = [one, two] + [stack.enter_context(demo.second_mount(name=f"crowd{number}")) for number in range(6)]
+        cluster.put(f"{one}/crowded", b"")
+        start = multiprocessing.Barrier(len(tops))
+        counts = together(*[(append_busily, f"{top}/crowded", start, 2) for top in tops])
+    note(f"appends of eight mounts: {counts}")
+    check(os.stat(f"{one}/crowded").st_size == 100 * sum(counts), "each append is there")
+    check(min(counts) > sorted(counts)[-3] / 2, f"no mount starves: {counts}")  # the first and the last one are alone for a moment
+
+
 def copy_file(source, target, then=lambda: None):
     """All of an open file to another one, by the kernel's own call; then() after the first part."""
     at, size = 0, os.fstat(source).st_size
@@ -1034,6 +1055,7 @@ def parts(demo, one, two):
         "moved": lambda: moved_directories(one, two),
         "appends": lambda: appends(one, two),
         "parts of appends": lambda: parts_of_appends(one, two),
+        "crowded log": lambda: crowded_log(demo, one, two),
         "resized": lambda: resized(one, two),
         "copies": lambda: copies(demo, one, two),
         "copies crosswise": lambda: copies_crosswise(one, two),
