@@ -213,6 +213,8 @@ void fuse_dir_note(struct fuse_front *front, const struct client_place *place,
                    const struct wire_attr *attr)
 {
     struct fuse_inode *dir = fuse_inode_find(front, attr->ino);
+    if (dir && (dir->unsure || dir != fuse_dir_at(front, place)))
+        fuse_valid_dir_moves(front, place);
     dir = dir ? dir : row_new(front, attr->ino, attr);
     dir->unsure = false;
     put_at(front, dir, place);

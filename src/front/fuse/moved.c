@@ -510,6 +510,7 @@ static may_yield int reply_to_move(struct fuse_request *request, const struct cl
     dir->checker = checks ? request->head.pid + 1 : 0;
     dir->unsure = true;
     fuse_note_gone(request->front, place);
+    fuse_valid_dir_moves(request->front, place);
     row->pid = request->head.pid;
     fuse_looked_set(row, place, attr->ino);
     return fuse_reply_node(request, attr, attr->ino);

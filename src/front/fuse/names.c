@@ -19,7 +19,7 @@
 #include <sys/stat.h>
 
 #include "base/hash.h"
-#include "front/fuse/fuse_internal.h"
+#include "front/fuse/root.h"
 
 #define EXPIRE_NS (5 * NS_PER_MS) /* it waits for who changes names in the directory */
 
@@ -132,7 +132,8 @@ void fuse_expire_name(struct fuse_front *front, uint64_t ino)
         return;
     const struct client_place place =
         dir ? dir->place : (struct client_place){file->dir, slice_of(file->name, file->bytes)};
-    if (!fuse_may_be_valid(front, &place))
+    if (!fuse_may_be_valid(front,
+                           &(struct client_place){fuse_ino_of(front, place.dir), place.name}))
         return;
     *expired = true;
     struct fuse_notice *notice = fuse_forget_name(front, place.dir, place.name, FUSE_EXPIRE_ONLY);

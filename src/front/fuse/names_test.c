@@ -210,6 +210,36 @@ static void moved_body(void)
     CHECK(look_up(below, "b") != b && test.reply.entry.attr.ino == b);
 }
 
+static bool may_be_valid(uint64_t dir, const char *name)
+{
+    const struct client_place place = place_of(dir, name);
+    return fuse_may_be_valid(&test.front, &place);
+}
+
+/* Q3 in valid.c, and D1 in inodes.c. The fake servers give no leases. */
+static void carried_time_body(void)
+{
+    start();
+    fiber_sleep(NS_PER_S); /* empty rows have the time 0 */
+    const uint64_t a = make_dir(1, "a"), b = make_dir(1, "b"), dir = make_dir(a, "dir");
+    const struct client_place old = place_of(a, "dir"), new = place_of(a, "new");
+    CHECK(look_up(a, "dir") == dir && !may_be_valid(a, "dir"));
+    CHECK(client_rename(test.front.client, &fake_cred, &old, &new, 0) == 0);
+    test.thread++; /* the first one might be at a rename */
+    CHECK(look_up(a, "new") == dir && may_be_valid(a, "new"));
+    others_move(a, b, "new");
+    CHECK(look_up(b, "new") == dir && may_be_valid(b, "new"));
+
+    const uint64_t stand_in = look_up(b, "new"); /* the second try */
+    struct {
+        struct fuse_rename_in in;
+        char from[2];
+    } __attribute__((packed)) rename = {{.newdir = stand_in}, "a"};
+    CHECK(stand_in != dir && serve(FUSE_RENAME, 1, slice_of(&rename, sizeof rename), "in") == 0);
+    fiber_sleep(NS_PER_MS); /* nobody waits for the notice */
+    CHECK(test.told.parent == stand_in && strcmp(test.told_name, "in") == 0);
+}
+
 /* A rename has found a directory. Then another mount puts a second one there, and a stat hears of
  * that. The kernel moves the first one, and keeps the second one where it was. */
 static void overtaken_body(void)
@@ -651,6 +681,7 @@ static void owners(void **state)
 static void moved_directories(void **state)
 {
     fake_play(21, moved_body);
+    fake_play(21, carried_time_body);
     fake_play(21, two_threads_body);
     fake_play(21, overtaken_body);
 }

@@ -32,11 +32,12 @@ struct listing {
 };
 
 /* Only a LOOKUP lets the kernel move a directory (moved.c), or has it drop an old ACL or the
- * attributes, or makes a node sure. */
+ * attributes, or makes a node sure. See also Q4 in valid.c. */
 static bool needs_lookup(const struct fuse_request *request, const struct client_dirent *entry)
 {
     struct fuse_front *front = request->front;
-    return (S_ISDIR(entry->mode) && fuse_dir_is_elsewhere(front, entry->ino, request->node)) ||
+    return (S_ISDIR(entry->mode) && (fuse_valid_is_wary(front) ||
+                                     fuse_dir_is_elsewhere(front, entry->ino, request->node))) ||
            fuse_acl_is_old(front, &entry->attr) || fuse_is_losing_name(request, &entry->attr) ||
            fuse_sure_wants_visit(front, &entry->attr);
 }

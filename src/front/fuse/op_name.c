@@ -204,7 +204,8 @@ int fuse_op_rmdir(struct fuse_request *request)
     return reply_removed(request, &place, result);
 }
 
-/* What was moved here has a new time of change. */
+/* What was moved here has a new time of change. It also brings the time for which its old name was
+ * valid, and no recall reaches a name in a stand-in (D1 in inodes.c). */
 static may_yield void arrived(struct fuse_request *request, uint64_t node,
                               const struct client_place *place)
 {
@@ -213,6 +214,9 @@ static may_yield void arrived(struct fuse_request *request, uint64_t node,
     if (attr.ino != 0 ||
         client_lookup(request->front->client, &request->cred, place->dir, place->name, &attr) == 0)
         fuse_changed(request, attr.ino);
+    if (node != place->dir) /* the kernel does it after this request */
+        fuse_notice_put(fuse_forget_name(request->front, node, place->name,
+                                         request->front->expires ? FUSE_EXPIRE_ONLY : 0));
 }
 
 static may_yield int rename_to(struct fuse_request *request, uint64_t target, uint32_t flags)

@@ -102,7 +102,8 @@ void fuse_pins_forget(struct fuse_front *front, uint64_t node, uint64_t lookups)
 
 bool fuse_pins_all_forgotten(const struct fuse_front *front, uint64_t node)
 {
-    return fuse_features_use(&front->features, FUSE_FEATURE_PINS) && !count_find(front, node);
+    return fuse_features_use(&front->features, FUSE_FEATURE_PINS) && front->resumed_ns == 0 &&
+           !count_find(front, node);
 }
 
 /* I1. Leave those in inos that the kernel may have. Returns how many. */

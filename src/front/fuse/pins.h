@@ -29,7 +29,7 @@ void fuse_pins_start(struct fuse_front *front);
 void fuse_pins_told(struct fuse_front *front, uint64_t node);
 /* The kernel has forgotten so many of these answers. */
 void fuse_pins_forget(struct fuse_front *front, uint64_t node, uint64_t lookups);
-/* Has it surely forgotten all that this daemon has given for the node? */
+/* Has it surely forgotten all answers with the node? Only the first daemon can tell. */
 bool fuse_pins_all_forgotten(const struct fuse_front *front, uint64_t node);
 /* A LOOKUP is about to say that this name does not exist. */
 void fuse_pins_absent(struct fuse_front *front, const struct client_place *place);

@@ -16,6 +16,9 @@
  *     second one is for a thread that takes its answer late.
  * Q2. Linux gives the time of a renamed name to the new one. So that gets a row before servers
  *     hear of the rename. The old name gets no more time from then on (C6 in changed.c).
+ * Q3. Linux moves a directory's entry to any new name that it hears of (d_splice_alias). A late
+ *     thread may then give it the time of the old name. So such a name gets a row in any case.
+ * Q4. A wary listing brings no directories. No recall would wait for it, so it could move one back.
  *
  * Crash. The next daemon takes all names for valid at first.
  *
@@ -25,7 +28,7 @@
 
 #include <sys/stat.h>
 
-#include "front/fuse/fuse_internal.h"
+#include "front/fuse/root.h"
 
 #define WARY_NS (5 * NS_PER_S)
 
@@ -43,7 +46,7 @@ uint64_t fuse_keep_name_ns(const struct fuse_request *request, struct slice name
         return 0;
     if (request->looked_up != 0 && fuse_is_leaving(front, request->looked_up))
         return 0; /* C6 in changed.c */
-    if (env_now_ns() < front->valid.wary_ns &&
+    if (fuse_valid_is_wary(front) &&
         (request->head.opcode == FUSE_READDIRPLUS || request->head.pid == front->valid.thread))
         return 0;
     uint64_t keep_ns = client_keep_name_ns(front->client, place.dir, attr, request->begun_ns);
@@ -59,6 +62,17 @@ void fuse_valid_moves(struct fuse_front *front, const struct client_place *from,
 {
     uint64_t *given_ns = front->valid.given_ns;
     given_ns[row_of(to)] = MAX(given_ns[row_of(to)], given_ns[row_of(from)]);
+}
+
+void fuse_valid_dir_moves(struct fuse_front *front, const struct client_place *there)
+{
+    const struct client_place place = {fuse_ino_of(front, there->dir), there->name};
+    front->valid.given_ns[row_of(&place)] = env_now_ns();
+}
+
+bool fuse_valid_is_wary(const struct fuse_front *front)
+{
+    return env_now_ns() < front->valid.wary_ns;
 }
 
 bool fuse_may_be_valid(const struct fuse_front *front, const struct client_place *place)

@@ -25,6 +25,10 @@ uint64_t fuse_keep_name_ns(const struct fuse_request *request, struct slice name
 /* Before the verb of a rename that gives what is at from the name to. */
 void fuse_valid_moves(struct fuse_front *front, const struct client_place *from,
                       const struct client_place *to);
+/* An answer may move a directory that the kernel has to this name (Q3). there has a node. */
+void fuse_valid_dir_moves(struct fuse_front *front, const struct client_place *there);
+/* Is a listing to leave out the attributes of directories (Q4)? */
+bool fuse_valid_is_wary(const struct fuse_front *front);
 /* False: the kernel surely asks before it uses the name. */
 bool fuse_may_be_valid(const struct fuse_front *front, const struct client_place *place);
 /* The request's change has crossed one of another mount. */
