@@ -180,7 +180,7 @@ static int change_rows(struct meta_op *op, struct meta_txn *txn, struct look *lo
 static bool may_lock(const struct meta_op *op)
 {
     return op->req->mode == RANGE_FREE || env_now_ns() < meta_grace_end_ns(op->mg) ||
-           meta_open_by(op->mg, op->req->ino, op->req->session);
+           meta_open_by(op->mg, op->req->ino, op->req->session, 0);
 }
 
 /* Anybody may open a file for nothing. Only who may use its bytes may keep others from them. */

@@ -229,12 +229,12 @@ bool meta_open_any(const struct meta_group *mg, uint64_t ino)
     return false;
 }
 
-bool meta_open_by(const struct meta_group *mg, uint64_t ino, uint64_t session)
+bool meta_open_by(const struct meta_group *mg, uint64_t ino, uint64_t session, uint32_t access)
 {
     struct htable_node *node;
     for (node = htable_first(&mg->opens, hash_u64(ino)); node; node = htable_next(node)) {
         const struct meta_open *open = container_of(node, struct meta_open, node);
-        if (open->ino == ino && open->session->id == session)
+        if (open->ino == ino && open->session->id == session && (open->access & access) == access)
             return true;
     }
     return false;

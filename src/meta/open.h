@@ -22,8 +22,8 @@ void meta_open_withdraw(struct meta_group *mg, uint64_t session, uint64_t ino, u
 bool meta_open_stands(const struct meta_group *mg, uint64_t session, uint64_t ino,
                       uint64_t open_id);
 bool meta_open_any(const struct meta_group *mg, uint64_t ino);
-/* Has the session it open? */
-bool meta_open_by(const struct meta_group *mg, uint64_t ino, uint64_t session);
+/* Has the session it open, with all of that access? */
+bool meta_open_by(const struct meta_group *mg, uint64_t ino, uint64_t session, uint32_t access);
 /* May another session have it open? */
 bool meta_open_elsewhere(const struct meta_group *mg, uint64_t ino, uint64_t session);
 /* The other sessions that have the inode open with all of that access, each once. Returns how

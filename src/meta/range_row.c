@@ -249,7 +249,7 @@ void range_session_ended(struct meta_group *mg, uint64_t session)
 
 static bool is_left(struct meta_group *mg, uint64_t ino, const struct range_owner *owner)
 {
-    if (mg->dead || meta_open_by(mg, ino, owner->session) || PLANT(META_LOCKS_OF_DEAD))
+    if (mg->dead || meta_open_by(mg, ino, owner->session, 0) || PLANT(META_LOCKS_OF_DEAD))
         return false;
     return !owner->lasts || has_run_out(mg, owner->session);
 }

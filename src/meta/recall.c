@@ -450,7 +450,7 @@ int recall_writers(struct meta_group *mg, const struct lease_item *item, struct 
                 asked->sessions[recalls.count] = recall.session;
                 recalls.all[recalls.count++] = (struct recall){.session = recall.session};
             } else if (recall.status < 0 && asked->waits &&
-                       meta_open_by(mg, item->ino, recall.session)) {
+                       meta_open_by(mg, item->ino, recall.session, 0)) {
                 spared = true;
             } else if (recall.status < 0) {
                 silent.sessions[silent.count++] = recall.session;

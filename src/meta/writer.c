@@ -47,9 +47,9 @@
  * L7. Who was the first to share a lease still keeps bytes and attributes of the file: his own
  *     request has not recalled them. So each one who joins has them recalled, before he writes. And
  *     while he keeps any, the lease is not handed over to another one: only a grant recalls them.
- * L8. Those who take turns or append get a free lease only after all who have waited longer for the
- *     inode, and all who only look at it. Else the last holder would have it again at once. Who may
- *     have to answer a recall (L3, L4) does not wait for them.
+ * L8. Those who take turns, or have opened the file to append, get a free lease only after all who
+ *     have waited longer for the inode, and all who only look at it. Else the last holder would
+ *     have it again at once. Who may have to answer a recall (L3, L4) does not wait for them.
  * L9. row.grants counts each grant of the lease, and each change of bytes while nobody has it. So a
  *     holder who was fenced can tell whether others have written since (client/ship.c). The change
  *     number cannot tell: it also counts renames, modes and the cut of his strays. A grant to the
@@ -155,13 +155,12 @@ static may_yield int hand_over(struct meta_op *op, uint64_t ino, const struct ha
     return result == -ESTALE ? 0 : result < 0 ? result : announces;
 }
 
-/* How many beside the holder have the file open with this access? None, if the caller is not one of
- * them (U3 in client/turn.c). */
-static uint16_t count_rivals(const struct meta_op *op, uint64_t ino, uint64_t holder,
-                             uint32_t access)
+/* How many take turns with the holder? None, if the caller is not one of them (U3 in
+ * client/turn.c). */
+static uint16_t count_rivals(const struct meta_op *op, uint64_t ino, uint64_t holder)
 {
     uint64_t sessions[RIVALS_MAX];
-    const uint32_t count = meta_open_sessions(op->mg, ino, holder, access, sessions, RIVALS_MAX);
+    const uint32_t count = meta_open_sessions(op->mg, ino, holder, MIXES, sessions, RIVALS_MAX);
     for (uint32_t i = 0; i < count && count < RIVALS_MAX; i++) {
         if (sessions[i] == op->req->session)
             return (uint16_t)count;
@@ -197,7 +196,7 @@ static may_yield int find_writers(struct meta_op *op, struct writer_recall *reca
         item->change = inode->row.change;
         result = sharers_find(&txn, inode, over->to, &recall->asked);
         recall->asked.waits = op->waits;
-        recall->asked.rivals = op->mg->dead ? 0 : count_rivals(op, recall->ino, over->from, MIXES);
+        recall->asked.rivals = op->mg->dead ? 0 : count_rivals(op, recall->ino, over->from);
         recall->begun = result == 0;
     }
     uint64_t seen_seq = txn.seen_seq;
@@ -268,8 +267,8 @@ static bool comes_early(const struct meta_op *op, const struct disk_inode *row)
     const uint32_t asks = META_WRITER | META_ALONE, hurries = META_WRITER_STILL | META_YIELDS;
     return row->writer == 0 && (op->req->flags & (asks | hurries)) == asks && !op->mg->dead &&
            op_is_overtaking(op) &&
-           (count_rivals(op, op->req->ino, 0, MIXES) > 0 ||
-            count_rivals(op, op->req->ino, 0, APPENDS) > 0);
+           (count_rivals(op, op->req->ino, 0) > 0 ||
+            meta_open_by(op->mg, op->req->ino, op->req->session, APPENDS));
 }
 
 int writer_lock(struct meta_op *op, struct meta_txn *txn, struct txn_inode **ret_inode)

@@ -17,6 +17,7 @@ import sqlite3
 import struct
 import subprocess
 import sys
+import threading
 import time
 
 import cluster
@@ -223,11 +224,16 @@ def append_records(path, letter, buffers, size, count):
         check(os.writev(file, record) == buffers * size, "a whole record")
 
 
-def append_until(path, stop, seconds):
-    """As dd bs=1M does behind a slow pipe. True: it was told to stop in time."""
+def append_until(path, stop, seconds, by_new_threads):
+    """As dd bs=1M does behind a slow pipe, or a loop of such dd. True: it was told to stop in time."""
     file, block, end = os.open(path, os.O_WRONLY | os.O_APPEND), mmap.mmap(-1, 1 << 20), time.monotonic() + seconds
     while time.monotonic() < end and not stop.wait(0.01):
-        os.write(file, block)
+        writer = threading.Thread(target=os.write, args=(file, block))
+        if by_new_threads:
+            writer.start()
+            writer.join()
+        else:
+            writer.run()
     return stop.is_set()
 
 
@@ -245,10 +251,11 @@ def parts_of_appends(one, two):
         text, record = cluster.read(f"{one}/records"), buffers * size
         whole = [text[at:at + record] for at in range(0, len(text), record)]
         check(sorted(whole) == [b"a" * record] * count + [b"b" * record] * count, f"records of {buffers} times {size} bytes are whole")
-    cluster.put(f"{one}/records", b"")
-    stop = multiprocessing.Event()
-    in_time, _ = together((append_until, f"{one}/records", stop, 5), (look_at_appended, f"{one}/records", f"{two}/records", stop))
-    check(in_time, "a stat ends while another mount appends")
+    for by_new_threads in False, True:
+        cluster.put(f"{one}/records", b"")
+        stop = multiprocessing.Event()
+        in_time, _ = together((append_until, f"{one}/records", stop, 5, by_new_threads), (look_at_appended, f"{one}/records", f"{two}/records", stop))
+        check(in_time, f"a stat ends while another mount appends, {by_new_threads=}")
     os.unlink(f"{one}/records")
 
 

@@ -5,21 +5,23 @@
  * tell of RWF_NOAPPEND either. It also cuts a call into parts, and does not say which is the last.
  * No other mount may write between two parts. But others must get the file between two calls.
  *
- * Way. /proc tells the flags of the call. A part *may be cut* if it is as large as a request can
- * be. So may a small one of writev(2), because each buffer takes a page of the request. A recall
- * waits for a moment after such a part (client/op_append.c). Linux counts the calls that a thread
- * has ended. If that count has grown, the next part begins a new call, and waits for the recall.
+ * Way. /proc tells the flags of the call. A part *may be cut* if it is half as large as a request
+ * can be. So may a small one of writev(2), because each buffer takes a page of the request. A
+ * recall waits for a moment after such a part (client/op_append.c). Linux counts the calls that a
+ * thread has ended. If that count has grown, or the thread is another one, the next part begins a
+ * new call, and waits for the recall.
  *
  * Invariants.
  * J1. Writes to one file learn in the order of their coming whether they append. The kernel sends
  *     all parts of an asynchronous write at once, and only some of them have to wait for /proc.
- * J2. While the lease is ours alone, a thread is looked at for its buffers once in LOOK_NS. Once it
- *     had many, each of its appends is.
- * J3. A call that /proc does not show counts as ended after UNSEEN_NS.
+ * J2. While the lease is ours alone, a file's calls are looked at for their buffers once in
+ *     LOOK_NS. Once one had many, each of them is.
+ * J3. Parts of one thread that /proc does not tell apart count as one call for UNSEEN_NS.
  *
- * Limits. Another mount may write into a call of more than UNSEEN_NS that /proc does not show, and
- * into any such call with many buffers. So it may into a thread's first one with many buffers, if
- * that thread has appended just before (J2). */
+ * Limits. Another mount may write into a call that /proc does not show: if it has many buffers, or
+ * after UNSEEN_NS in which all parts may have been cut. So it may into a file's first call with
+ * many buffers, just after another append (J2). If two files with one row get large appends without
+ * a pause, recalls of both wait. */
 #include "front/fuse/append.h"
 
 #include <fcntl.h>
@@ -54,7 +56,7 @@ static may_yield bool appends(const struct fuse_request *request, const struct c
 
 /* J2. A buffer has two pages at most that it does not fill. */
 static may_yield bool may_lack_pages(const struct fuse_request *request,
-                                     const struct fuse_write_in *in, struct fuse_appender *row)
+                                     const struct fuse_write_in *in, struct fuse_appended *row)
 {
     struct fuse_front *front = request->front;
     const uint32_t pages = front->features.io_bytes / PAGE_BYTES;
@@ -70,9 +72,9 @@ static may_yield bool may_lack_pages(const struct fuse_request *request,
 
 /* The kernel also cuts a write through pages at the end of a page that it lacks. */
 static may_yield bool may_be_cut(const struct fuse_request *request, const struct fuse_write_in *in,
-                                 bool is_direct, struct fuse_appender *row)
+                                 bool is_direct, struct fuse_appended *row)
 {
-    return in->size > request->front->features.io_bytes - PAGE_BYTES ||
+    return in->size > request->front->features.io_bytes / 2 ||
            (is_direct ? may_lack_pages(request, in, row)
                       : (in->offset + in->size) % PAGE_BYTES == 0);
 }
@@ -92,43 +94,43 @@ static may_yield uint64_t calls_of(const struct fuse_request *request)
 
 /* J3. Linux does not count the writes of io_uring and io_submit(2). */
 static may_yield bool goes_on(const struct fuse_request *request, const struct fuse_write_in *in,
-                              const struct fuse_appender *row, uint64_t calls)
+                              const struct fuse_appended *row, uint64_t calls)
 {
-    return row->since_ns != 0 && row->calls == calls &&
+    return row->since_ns != 0 && row->thread == request->head.pid && row->calls == calls &&
            (env_now_ns() < row->since_ns + UNSEEN_NS ||
             (calls != UNKNOWN && fuse_caller_buffers(request, may_run_on(in)) > 0));
 }
 
-/* It works on a copy of the row: a thread that writes another file may take that meanwhile. */
 static may_yield enum fuse_append part_of(const struct fuse_request *request,
                                           struct client_file *file, const struct fuse_write_in *in,
-                                          bool is_direct)
+                                          bool is_direct, struct fuse_appended *row)
 {
-    struct fuse_appender *place = &request->front->appenders[request->head.pid % FUSE_WAITED];
-    const struct fuse_appender fresh = {.thread = request->head.pid + 1};
-    struct fuse_appender row = place->thread == fresh.thread ? *place : fresh;
-    const bool more = may_be_cut(request, in, is_direct, &row);
+    const bool is_known = row->ino == request->head.nodeid; /* else a call may be under way */
+    if (!is_known)
+        *row = (struct fuse_appended){.ino = request->head.nodeid};
+    const bool more = may_be_cut(request, in, is_direct, row);
     const uint64_t calls = more ? calls_of(request) : UNKNOWN;
     if (!more) {
-        row.since_ns = 0;
-    } else if (!goes_on(request, in, &row, calls)) {
-        if (place->thread == fresh.thread) /* else a call of the thread may be under way */
+        row->since_ns = 0;
+    } else if (!goes_on(request, in, row, calls)) {
+        if (is_known)
             client_append_ended(file);
-        row.since_ns = env_now_ns();
+        row->since_ns = env_now_ns();
     }
-    row.calls = calls;
-    *place = row;
+    row->thread = request->head.pid;
+    row->calls = calls;
     return more ? FUSE_APPEND_MAY_GO_ON : FUSE_APPEND_ENDS;
 }
 
 enum fuse_append fuse_append_of(const struct fuse_request *request, struct client_file *file,
                                 const struct fuse_write_in *in, bool is_direct)
 {
-    struct fiber_mutex *turn =
-        &request->front->append_turns[hash_u64(request->head.nodeid) % FUSE_WAITED];
+    const uint64_t place = hash_u64(request->head.nodeid) % FUSE_WAITED;
+    struct fiber_mutex *turn = &request->front->append_turns[place];
+    struct fuse_appended *row = &request->front->appended[place];
     fiber_mutex_lock(turn); /* J1 */
     const enum fuse_append kind =
-        appends(request, file, in) ? part_of(request, file, in, is_direct) : FUSE_NO_APPEND;
+        appends(request, file, in) ? part_of(request, file, in, is_direct, row) : FUSE_NO_APPEND;
     fiber_mutex_unlock(turn);
     return kind;
 }

@@ -9,12 +9,13 @@
 struct fuse_request;
 struct fuse_write_in;
 
-/* What is known of the last thread with this row that has appended. */
-struct fuse_appender {
-    uint32_t thread;    /* its number + 1; 0: free */
-    bool gathers;       /* it was seen in a call with many buffers */
+/* What is known of the last part that was appended to a file. */
+struct fuse_appended {
+    uint64_t ino;       /* 0: free */
+    uint32_t thread;    /* who has sent it */
+    bool gathers;       /* a call with many buffers was seen */
     uint64_t looked_ns; /* when /proc was last asked for that */
-    uint64_t calls;     /* that it had ended before its last part; UINT64_MAX: not known */
+    uint64_t calls;     /* that the thread had ended before; UINT64_MAX: not known */
     uint64_t since_ns;  /* when the call of that part has begun; 0: it has ended */
 };
 

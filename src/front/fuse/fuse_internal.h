@@ -116,7 +116,7 @@ struct fuse_front {
     struct fuse_latch latches[FUSE_WAITED]; /* by inode */
     struct list latch_waiters;
     struct fiber_mutex append_turns[FUSE_WAITED]; /* by inode */
-    struct fuse_appender appenders[FUSE_WAITED];  /* by thread */
+    struct fuse_appended appended[FUSE_WAITED];   /* under these turns */
     struct fuse_waits *waits;                     /* in the kept memory */
     struct timer silence_watch;                   /* silence.c */
     uint64_t resumed_ns;     /* when this daemon took over; 0: it is the first */

@@ -22,7 +22,7 @@
  * we ask whether two older ones of that volume are still there. It forgets those that are not.
  *
  * Invariants.
- * D1. The kernel keeps nothing of a stand-in, nor of the names in it. No notification reaches them.
+ * D1. The kernel keeps nothing of a stand-in, nor of the names in it. No recall reaches them.
  * D2. A change of names in a stand-in is told to the kernel like one by another mount (changed.c).
  * D3. A row that is not unsure has the directory in which the kernel has it.
  * D4. A relaxed mount says ESTALE of a removed inode. Its kernel may have come by an old name.
