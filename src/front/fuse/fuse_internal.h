@@ -108,6 +108,7 @@ struct fuse_front {
     uint64_t named_ns[FUSE_NAMED];           /* see fuse_named_ns */
     uint64_t forgot_ns[FUSE_NAMED];          /* by inode: when the kernel forgot something */
     struct fuse_size sizes[FUSE_NAMED];      /* by inode */
+    uint64_t sizes_set;                      /* how often a row of them was */
     struct fuse_late lates[FUSE_WAITED];     /* by inode */
     struct fuse_changed changed[FUSE_NAMED]; /* by inode */
     struct fuse_given given[FUSE_NAMED];

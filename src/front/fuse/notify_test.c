@@ -253,6 +253,8 @@ static void body(void)
     for (uint64_t other = 1; other <= 8 * FUSE_NAMED; other++)
         fuse_note_size(&test.front, &(struct wire_attr){.ino = test.ino + other, .mode = S_IFREG});
     CHECK(fuse_kernel_size(&test.front, test.ino) == 100);
+    for (uint64_t other = 7 * FUSE_NAMED + 3 * FUSE_NAMED / 4; other <= 8 * FUSE_NAMED; other++)
+        CHECK(fuse_size_is_set(&test.front, test.ino + other)); /* nor any of the last ones */
 
     kernel_create(100); /* a listing makes it longer */
     const struct wire_attr listed = {.ino = test.ino, .mode = S_IFREG, .size = 5000};

@@ -67,22 +67,22 @@ enum { SIZE_WAYS = 16 };
 
 /* ---- rows ------------------------------------------------------------------------------------ */
 
-/* The row of the inode, or the one that it would get. Files that programs write through pages keep
- * their rows: tail.c depends on them. */
+/* The row of the inode, or the one that it would get: a free one, or the one that was set longest
+ * ago. Files that programs write through pages keep their rows: tail.c depends on them. */
 static struct fuse_size *size_row(struct fuse_front *front, uint64_t ino)
 {
     const uint64_t place = hash_u64(ino) % FUSE_NAMED;
-    struct fuse_size *rows = &front->sizes[round_down(place, SIZE_WAYS)];
+    struct fuse_size *rows = &front->sizes[round_down(place, SIZE_WAYS)], *oldest = NULL;
     for (uint64_t i = 0; i < SIZE_WAYS; i++) {
         if (rows[i].ino == ino)
             return &rows[i];
     }
     for (uint64_t i = 0; i < SIZE_WAYS; i++) {
-        struct fuse_size *row = &rows[(place + i) % SIZE_WAYS];
-        if (row->ino == 0 || !client_is_mixed(front->client, row->ino))
-            return row;
+        if ((!oldest || rows[i].serial < oldest->serial) &&
+            (rows[i].ino == 0 || !client_is_mixed(front->client, rows[i].ino)))
+            oldest = &rows[i];
     }
-    return &front->sizes[place];
+    return oldest ? oldest : &front->sizes[place];
 }
 
 static uint64_t rights_of(const struct wire_attr *attr)
@@ -102,6 +102,7 @@ static may_yield void size_set(struct fuse_front *front, struct fuse_size size)
     size.zeroed = row->ino == size.ino ? row->zeroed : 0;
     size.visited = row->ino == size.ino ? row->visited : 0;
     size.rights_ns = row->ino == size.ino ? row->rights_ns : 0;
+    size.serial = ++front->sizes_set;
     *row = size;
     fuse_await_stores(front, size.ino, size.size);
 }

@@ -20,6 +20,7 @@ struct fuse_growth {
 struct fuse_size {
     uint64_t ino;
     uint64_t size;
+    uint64_t serial;    /* front->sizes_set when it was last set; 0: free */
     uint64_t grown_ns;  /* when an answer that it may drop made the file longer; 0: none did */
     uint64_t rights;    /* a hash of the mode and the owners that it surely has; 0: not known */
     uint64_t visited;   /* the same hash, of the last visit */
