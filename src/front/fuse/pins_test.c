@@ -499,7 +499,10 @@ static void next_daemon_asks_the_kernel(void **state)
 {
     const uint64_t inos[3] = {make_unknown("unknown"), make_file("cached"), make_file("used")};
     kernel.nodes[inos[2]].used = true;
+    assert_true(fuse_pins_all_forgotten(&front, inos[0]));
+    assert_false(fuse_pins_all_forgotten(&front, inos[2]));
     replace_daemon();
+    assert_false(fuse_pins_all_forgotten(&front, inos[2])); /* though it has no count of it */
     assert_int_equal(fake.pinners[0], 2);
     begin_notice(inos, 3);
     assert_int_equal(end_notice(), 1);

@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 /* Goal: the kernel is told to forget each name that it may use, and no other (Q1 and Q2 in
- * valid.c). A wary mount gives fewer such names.
+ * valid.c). A wary mount gives fewer such names, and lists no directory's node (Q4).
  * Method: answers and recalls, and a device that counts the names that it is to forget. */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -20,12 +20,17 @@ static struct {
     struct fuse_front front;
     struct fuse_device device;
     uint32_t forgotten;
+    uint64_t node; /* of the first entry in the last answer */
 } test;
 
 static int64_t kernel_writev(struct fuse_device *self, const struct iovec *parts, int count)
 {
     const struct fuse_out_header *head = parts[0].iov_base;
     test.forgotten += head->error == FUSE_NOTIFY_INVAL_ENTRY;
+    if (head->unique != 0) {
+        CHECK(head->error == 0 && count == 2 && parts[1].iov_len >= sizeof(struct fuse_entry_out));
+        memcpy(&test.node, parts[1].iov_base, sizeof test.node);
+    }
     return head->len;
 }
 
@@ -119,12 +124,46 @@ static void wary_mount_gives_fewer_names(void **state)
     fake_play(25, wary_body);
 }
 
+/* Returns the node of the answer's first entry. */
+static may_yield uint64_t serve_in_root(uint32_t opcode, struct slice fixed, struct slice name)
+{
+    const struct fuse_in_header head = {.opcode = opcode, .unique = 2, .nodeid = CFS_ROOT_INO};
+    struct fuse_request request = test_request(&test.front, &test.device);
+    CHECK(test_serve(&request, head, fixed, name, NULL));
+    return test.node;
+}
+
+static may_yield uint64_t list_first_node(void)
+{
+    const struct fuse_read_in in = {.offset = FUSE_DIR_PARENT, .size = 4096};
+    return serve_in_root(FUSE_READDIRPLUS, slice_of(&in, sizeof in), (struct slice){0});
+}
+
+static void listing_body(void)
+{
+    const struct fuse_mkdir_in in = {.mode = 0755};
+    begin();
+    const uint64_t dir = serve_in_root(FUSE_MKDIR, slice_of(&in, sizeof in), slice_of("dir", 4));
+    CHECK(dir != 0 && list_first_node() == dir);
+    const struct fuse_request crossed = request_of(FUSE_UNLINK, THREAD);
+    fuse_valid_crossed(&crossed);
+    CHECK(list_first_node() == 0);
+    fiber_sleep(6 * NS_PER_S);
+    CHECK(list_first_node() == dir);
+}
+
+static void wary_listing_brings_no_directory(void **state)
+{
+    fake_play(25, listing_body);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(only_what_was_given_is_forgotten),
         cmocka_unit_test(renamed_name_is_forgotten_before_the_answer),
         cmocka_unit_test(wary_mount_gives_fewer_names),
+        cmocka_unit_test(wary_listing_brings_no_directory),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
