@@ -49,7 +49,7 @@ int mount_helper(int argc, char **argv)
                                 &(struct report){.what = "cannot mount in another namespace",
                                                  .where = optarg,
                                                  .effect = "nothing was mounted",
-                                                 .fix = "run mount in it, by nsenter --mount"});
+                                                 .fix = "run mount by nsenter --mount --pid"});
         const char *comma = list[0] ? "," : "";
         if (answer == 'f')
             fake = true;

@@ -17,6 +17,11 @@ uint64_t small_file_number(const char *path, uint64_t absent);
 /* The number behind name, in the first line that begins with name, or else absent. Only the first
  * KiB of the file is searched. */
 uint64_t small_file_field(const char *path, const char *name, int base, uint64_t absent);
+enum { SMALL_FILE_THREAD_PATH = 64 };
+/* Write the path of a thread's file in /proc, and return it. It is empty, and so leads to no file,
+ * if /proc is of another pid namespace: the same number is another thread's there. */
+const char *small_file_of_thread(uint32_t thread, const char *name,
+                                 char path[SMALL_FILE_THREAD_PATH]);
 /* Make the name of a new file durable, by an fsync of its directory. 0 or -errno. */
 must_check int small_file_sync_name(const char *path);
 

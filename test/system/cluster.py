@@ -320,6 +320,20 @@ class Cluster:
         finally:
             subprocess.run(["umount", "-l", mnt], stderr=subprocess.DEVNULL, check=False)
 
+    @contextlib.contextmanager
+    def confined_mount(self, options, name):
+        """A second mount with a pid namespace of its own, which keeps our /proc. Gives its directory, and a function
+        after which the calling process goes on as its own child in that namespace."""
+        def enter():
+            space = os.open(f"/proc/{holder.pid}/ns/pid_for_children", os.O_RDONLY)
+            check(ctypes.CDLL(None).setns(space, 0) == 0, "setns")
+            go_on_as_child()
+        with subprocess.Popen(["unshare", "--pid", "--fork", "cat"], stdin=subprocess.PIPE) as holder:
+            wait_for(lambda: read_text(f"/proc/{holder.pid}/task/{holder.pid}/children"), 10, "a namespace")
+            with self.second_mount(options, name=name, enter=enter) as mnt:
+                os.unlink(f"{self.base}/{name}.pid")  # that number is another process's here
+                yield mnt, enter
+
     # ---- state
 
     def nodes(self):
@@ -510,6 +524,12 @@ def remove_servers(base, folders, mnt):
 def kernel_is_from(*version):
     """Is Linux that version, or a later one?"""
     return tuple(map(int, re.findall(r"\d+", os.uname().release)[:2])) >= version
+
+
+def go_on_as_child():
+    """The calling process only waits for its child, and ends with it."""
+    if child := os.fork():
+        os._exit(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]))
 
 
 def as_user(uid, groups, work):

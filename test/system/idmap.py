@@ -316,21 +316,13 @@ def compare(demo, name, is_told):
 
 def unseen(demo):
     """The mount has a pid namespace of its own, so /proc shows it no caller."""
-    def enter():
-        calls.raw("setns", os.open(f"/proc/{holder.pid}/ns/pid_for_children", os.O_RDONLY), 0)
-        if os.fork():
-            os._exit(os.waitstatus_to_exitcode(os.wait()[1]))
-
     def scenes(there, other):
         return [*handed_over(there, other), *shared(there, other), *outlived(there, other, lambda: None)]
     with cluster.local() as top, mapped(top, top + "-mapped") as there:
         wanted = scenes(there, top)
     os.mkdir(f"{demo.mnt}/unseen", 0o755)
-    with subprocess.Popen(["unshare", "--pid", "--fork", "cat"], stdin=subprocess.PIPE) as holder:
-        wait_for(lambda: cluster.read_text(f"/proc/{holder.pid}/task/{holder.pid}/children"), 10, "a namespace")
-        with demo.second_mount("idmap,nopins", name="unseen", enter=enter) as top, mapped(top, top + "-mapped") as there:
-            os.unlink(f"{demo.base}/unseen.pid")  # that number is another process's here
-            found = scenes(f"{there}/unseen", f"{demo.mnt}/unseen")
+    with demo.confined_mount("idmap,nopins", "unseen") as (top, _), mapped(top, top + "-mapped") as there:
+        found = scenes(f"{there}/unseen", f"{demo.mnt}/unseen")
     return count_same("unseen", found, wanted)
 
 

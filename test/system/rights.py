@@ -875,6 +875,26 @@ def address(demo):
     return demo.status()["nodes"][0]["addr"]
 
 
+def confined(demo, other):
+    """The mount has a pid namespace of its own, and our /proc. That shows others by the numbers of its programs."""
+    def as_namesake():
+        enter()
+        with open("/proc/sys/kernel/ns_last_pid", "w") as file:
+            file.write(str(root_pid - 1))
+        cluster.go_on_as_child()
+        check(os.getpid() == root_pid, "he has the number of root's process")
+        become(STRANGER)
+    root_pid = os.getpid()
+    with demo.confined_mount("rw", "confined") as (top, enter):
+        put(f"{top}/namesake", "")
+        os.chown(f"{top}/namesake", STRANGER, STRANGER)
+        fd = os.open(f"{top}/namesake", os.O_RDONLY)
+        os.chown(f"{other}/namesake", 0, 0)
+        said = outcome(as_namesake, lambda: os.fchmod(fd, 0o4777))
+        os.close(fd)
+        check(said == "EPERM", f"a former owner does not get the capabilities of another process: {said}")
+
+
 def test():
     if os.getuid() != 0:
         print("needs root to be other users: skipped")
@@ -897,6 +917,7 @@ def test():
         recalled_list(demo.mnt, other)
         owners(demo.mnt, other)
         former_owners(demo.mnt, other)
+        confined(demo, other)
         sticky(demo.mnt, other)
         trashed(demo)
         disarming(demo.mnt, other)

@@ -80,9 +80,9 @@ static void pause_for(uint64_t ns)
 static int core_of(uint32_t thread)
 {
     enum { FIELDS_BEFORE = 37 }; /* from the name to `processor`, in proc(5) */
-    char path[64], text[1024];
-    snprintf(path, sizeof path, "/proc/%u/task/%u/stat", thread, thread);
-    small_file_read(path, text, sizeof text);
+    char name[32], path[SMALL_FILE_THREAD_PATH], text[1024];
+    snprintf(name, sizeof name, "task/%u/stat", thread);
+    small_file_read(small_file_of_thread(thread, name, path), text, sizeof text);
     const char *field = strrchr(text, ')');
     for (uint32_t i = 0; field && i < FIELDS_BEFORE; i++)
         field = strchr(field + 1, ' ');
@@ -92,9 +92,8 @@ static int core_of(uint32_t thread)
 /* How often the thread has changed its core. That file takes no lock. UINT64_MAX: there is none. */
 static uint64_t moves_of(uint32_t thread)
 {
-    char path[64], text[1024];
-    snprintf(path, sizeof path, "/proc/%u/sched", thread);
-    small_file_read(path, text, sizeof text);
+    char path[SMALL_FILE_THREAD_PATH], text[1024];
+    small_file_read(small_file_of_thread(thread, "sched", path), text, sizeof text);
     const char *line = strstr(text, "\nse.nr_migrations"), *colon = line ? strchr(line, ':') : NULL;
     return colon ? strtoull(colon + 1, NULL, 10) : UINT64_MAX;
 }

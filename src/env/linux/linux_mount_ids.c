@@ -9,6 +9,8 @@
 #include <sys/ioctl.h>
 #include <unistd.h>
 
+#include "env/small_file.h"
+
 #define NAMESPACE_ID _IOR(0xb7, 5, uint64_t) /* NS_GET_MNTNS_ID */
 #define ALL_MOUNTS   UINT64_MAX              /* LSMT_ROOT */
 
@@ -89,9 +91,8 @@ static int add_mount(uint64_t space, uint64_t mount, uint32_t device, struct mou
 
 static int space_of(uint32_t thread, uint64_t *ret_space)
 {
-    char path[48];
-    snprintf(path, sizeof path, "/proc/%u/ns/mnt", thread);
-    const int fd = open(path, O_RDONLY | O_CLOEXEC);
+    char path[SMALL_FILE_THREAD_PATH];
+    const int fd = open(small_file_of_thread(thread, "ns/mnt", path), O_RDONLY | O_CLOEXEC);
     if (fd < 0)
         return errno == EACCES || errno == ENOENT ? -EOPNOTSUPP : -errno;
     const int result = ioctl(fd, NAMESPACE_ID, ret_space) < 0 ? -EOPNOTSUPP : 0;

@@ -46,6 +46,34 @@ uint64_t small_file_field(const char *path, const char *name, int base, uint64_t
     return absent;
 }
 
+/* NSpid has our number in each namespace from that of /proc down to ours. A kernel without pid
+ * namespaces lacks that row, and many groups may push it out of the text. Only a yes is kept: the
+ * read may fail for want of a descriptor. */
+static bool proc_is_ours(void)
+{
+    static bool was_ours;
+    char text[2048];
+    int pid = 0, inner = 0;
+    if (__atomic_load_n(&was_ours, __ATOMIC_RELAXED))
+        return true;
+    small_file_read("/proc/self/status", text, sizeof text);
+    const char *row = strstr(text, "\nTgid:"), *numbers = strstr(text, "\nNSpid:");
+    if (!row || sscanf(row, " Tgid: %d", &pid) != 1 || pid != getpid() ||
+        (numbers && sscanf(numbers, " NSpid: %*d %d", &inner) == 1))
+        return false;
+    __atomic_store_n(&was_ours, true, __ATOMIC_RELAXED);
+    return true;
+}
+
+const char *small_file_of_thread(uint32_t thread, const char *name,
+                                 char path[SMALL_FILE_THREAD_PATH])
+{
+    path[0] = '\0';
+    if (proc_is_ours())
+        snprintf(path, SMALL_FILE_THREAD_PATH, "/proc/%u/%s", thread, name);
+    return path;
+}
+
 int small_file_sync_name(const char *path)
 {
     char parent[PATH_MAX] = ".";

@@ -51,9 +51,8 @@ struct look {
 
 bool fuse_thread_read(uint32_t thread, const char *name, char text[FUSE_CALLER_TEXT])
 {
-    char path[48];
-    snprintf(path, sizeof path, "/proc/%u/%s", thread, name);
-    return small_file_read(path, text, FUSE_CALLER_TEXT) > 0;
+    char path[SMALL_FILE_THREAD_PATH];
+    return small_file_read(small_file_of_thread(thread, name, path), text, FUSE_CALLER_TEXT) > 0;
 }
 
 struct fuse_aside *fuse_aside_new(void)

@@ -55,8 +55,8 @@ enum { STATUS_BYTES = 65536 * 11 + FUSE_CALLER_TEXT }; /* with as many groups as
 /* All of /proc/PID/status. Free it. NULL: he is not shown. */
 static char *status_read(const struct fuse_request *request)
 {
-    char path[48], *text = mem_alloc(STATUS_BYTES);
-    snprintf(path, sizeof path, "/proc/%u/status", request->head.pid);
+    char path[SMALL_FILE_THREAD_PATH], *text = mem_alloc(STATUS_BYTES);
+    small_file_of_thread(request->head.pid, "status", path);
     if (small_file_read(path, text, STATUS_BYTES) > 0)
         return text;
     mem_free(text);
