@@ -41,6 +41,7 @@ struct serving {
     struct monitor *monitor;
     struct reactor *reactor;
     int notifier;
+    int notifier_pid;
     int ready_fd;
     bool leaving; /* a signal has asked for the end */
 };
@@ -189,6 +190,7 @@ static may_yield int serve_fiber(void *context)
         .share_bytes = serving->options.share_bytes,
         .keep = serving->keep,
         .notifier = serving->notifier,
+        .notifier_pid = serving->notifier_pid,
         .ready = ready,
         .describe = describe,
         .context = serving,
@@ -267,7 +269,7 @@ int mount_serve(const struct mount_serve *serve)
     if (result == -ERR_WRONG_VERSION)
         return EX_CONFIG;
     if (result == 0)
-        result = serving.notifier = fuse_notifier_start(serve->path);
+        result = serving.notifier = fuse_notifier_start(serve->path, &serving.notifier_pid);
     if (result >= 0)
         serving.kept = fuse_keep_client(serving.keep);
     if (result >= 0 && serving.options.cache_dir) {

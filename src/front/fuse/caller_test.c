@@ -1,5 +1,6 @@
 /* SPDX-License-Identifier: MIT */
-/* Goal: the mount sees whether a program that waits for an answer is at a rename.
+/* Goal: the mount sees whether a program that waits for an answer is at a rename. It tells
+ * programs from its notifier.
  * Method: a child waits in open(2) of a FIFO, and is gone then. Another one computes for a while
  * before it sleeps. */
 #include <fcntl.h>
@@ -152,8 +153,18 @@ static void test_callers(void **state)
     linux_reactor_free(reactor);
 }
 
+/* We play the notifier. A caller outside of the pid namespace has the number 0. */
+static void only_the_notifier_visits(void **state)
+{
+    const struct fuse_notifier notifier = {.pid = getpid()};
+    assert_true(fuse_notifier_has_thread(&notifier, (uint32_t)gettid()));
+    assert_false(fuse_notifier_has_thread(&notifier, (uint32_t)getppid()));
+    assert_false(fuse_notifier_has_thread(&notifier, 0));
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_callers)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_callers),
+                                       cmocka_unit_test(only_the_notifier_visits)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -16,7 +16,7 @@ enum { FUSE_STORE_BYTES = 4096 }; /* of a file, in one notification */
 
 /* What the notifier does for a visit (visit.c). */
 struct fuse_errand {
-    uint64_t node;         /* of the file or directory */
+    uint64_t node;         /* of the inode */
     uint64_t handle;       /* a node that does not exist: its "." leads there */
     const char *name;      /* so does this name in the root of the mount; NULL: no name does */
     const char *attribute; /* to be removed; NULL: a lookup is all */
@@ -30,13 +30,14 @@ typedef void (*fuse_sized_fn)(void *context);
 /* The way to a process that writes notifications (notifier.c). */
 struct fuse_notifier {
     int socket;
+    int pid;
     uint32_t device_number; /* of the mount; 0: not known */
     uint64_t ids;
     bool over;
     struct list notices;
 };
 /* Give it the mount's device. */
-void fuse_notifier_open(struct fuse_notifier *notifier, int socket, int device);
+void fuse_notifier_open(struct fuse_notifier *notifier, int socket, int pid, int device);
 /* writev to the device. */
 may_yield int64_t fuse_notifier_write(struct fuse_notifier *notifier, const struct iovec *parts,
                                       int count);
@@ -46,6 +47,8 @@ may_yield int64_t fuse_notifier_store(struct fuse_notifier *notifier, const stru
 /* struct fuse_device.visit. */
 may_yield int64_t fuse_notifier_visit(struct fuse_notifier *notifier,
                                       const struct fuse_errand *errand);
+/* Is that a thread of the notifier? The number is one of our pid namespace, or 0. */
+bool fuse_notifier_has_thread(const struct fuse_notifier *notifier, uint32_t thread);
 
 struct fuse_aside;
 struct fuse_request;
@@ -86,9 +89,8 @@ struct fuse_device {
     /* Do that as a program does. Returns when it has ended in any way: the size that it has peeked
      * at, or a negative number. May be NULL: nobody can. */
     may_yield int64_t (*visit)(struct fuse_device *device, const struct fuse_errand *errand);
-    /* Is the calling thread one that makes visits? True also if nobody knows. May be NULL: visits
-     * ask for no attributes. */
-    bool (*may_be_visitor)(const struct fuse_request *request);
+    /* Is the calling thread one that makes visits? May be NULL: visits ask for no attributes. */
+    bool (*is_visitor)(const struct fuse_request *request);
     int fd;
     uint32_t channel; /* its number */
     struct fuse_notifier *notifier;

@@ -580,6 +580,11 @@ static may_yield int64_t device_visit(struct fuse_device *device, const struct f
     return fuse_notifier_visit(device->notifier, errand);
 }
 
+static bool device_is_visitor(const struct fuse_request *request)
+{
+    return fuse_notifier_has_thread(request->device->notifier, request->head.pid);
+}
+
 static may_yield bool device_gone(struct fuse_device *device)
 {
     return linux_fd_poll(device->fd, POLLERR, env_now_ns() + NS_PER_MS) > 0;
@@ -588,7 +593,8 @@ static may_yield bool device_gone(struct fuse_device *device)
 static struct fuse_device *device_new(struct fuse_front *front, int fd, uint32_t channel)
 {
     if (channel == 0)
-        fuse_notifier_open(&front->notifier, front->options.notifier, fd);
+        fuse_notifier_open(&front->notifier, front->options.notifier, front->options.notifier_pid,
+                           fd);
     struct fuse_device *device = mem_zalloc(sizeof *device); /* lives as long as the process */
     *device = (struct fuse_device){
         .read = device_read,
@@ -603,7 +609,7 @@ static struct fuse_device *device_new(struct fuse_front *front, int fd, uint32_t
         .changes_name = fuse_thread_changes_name,
         .adds_name = fuse_thread_adds_name,
         .visit = device_visit,
-        .may_be_visitor = fuse_thread_may_be_visitor,
+        .is_visitor = device_is_visitor,
         .fd = fd,
         .channel = channel,
         .notifier = &front->notifier,

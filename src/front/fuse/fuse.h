@@ -64,8 +64,8 @@ void fuse_metrics(const struct fuse_keep *keep, struct writer *samples);
 void fuse_keep_hear(int socket, struct fuse_keep_fds *fds, bool *ret_ready);
 
 /* Start the process that makes the kernel forget things. Call it before there is a reactor. A
- * descriptor for fuse_options, or -errno. */
-must_check int fuse_notifier_start(const char *mountpoint);
+ * descriptor and a process id for fuse_options, or -errno. */
+must_check int fuse_notifier_start(const char *mountpoint, int *ret_pid);
 
 struct fuse_options {
     const char *mountpoint; /* absolute, an existing directory */
@@ -84,6 +84,7 @@ struct fuse_options {
     uint64_t share_bytes; /* for pages that programs read (share.c); 0: nothing is shared */
     struct fuse_keep *keep;
     int notifier; /* of fuse_notifier_start */
+    int notifier_pid;
     void (*ready)(void *context);
     /* NULL, or: write a text of less than FUSE_DESCRIPTION_MAX bytes, ended by a zero. */
     void (*describe)(void *context, const struct fuse_load *load, char *text);

@@ -283,7 +283,7 @@ static no_return void notifier_run(int socket, const char *mountpoint)
     _exit(linux_reactor_run(reactor) < 0);
 }
 
-int fuse_notifier_start(const char *mountpoint)
+int fuse_notifier_start(const char *mountpoint, int *ret_pid)
 {
     int sockets[2];
     if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, sockets) < 0)
@@ -292,6 +292,7 @@ int fuse_notifier_start(const char *mountpoint)
     if (pid == 0)
         notifier_run(sockets[1], mountpoint);
     close(sockets[1]);
+    *ret_pid = pid;
     if (pid > 0 && fcntl(sockets[0], F_SETFL, O_NONBLOCK) == 0)
         return sockets[0];
     int error = -errno;
@@ -348,12 +349,18 @@ static may_yield void answers_fiber(void *arg)
         notice_end(notice, -EIO);
 }
 
-void fuse_notifier_open(struct fuse_notifier *notifier, int socket, int device)
+void fuse_notifier_open(struct fuse_notifier *notifier, int socket, int pid, int device)
 {
-    *notifier = (struct fuse_notifier){.socket = socket};
+    *notifier = (struct fuse_notifier){.socket = socket, .pid = pid};
     list_init(&notifier->notices);
     fuse_send_fd(socket, 'd', device);
     fiber_spawn("fuse-notices", answers_fiber, notifier);
+}
+
+/* Signal 0 is not sent. This needs no /proc. */
+bool fuse_notifier_has_thread(const struct fuse_notifier *notifier, uint32_t thread)
+{
+    return tgkill(notifier->pid, (pid_t)thread, 0) == 0;
 }
 
 static may_yield int64_t ask(struct fuse_notifier *notifier, enum deed deed,

@@ -501,11 +501,3 @@ bool fuse_thread_changes_name(const struct fuse_request *request)
     const long number = fuse_caller_call(request);
     return is_adding(number) || is_among(number, calls, ARRAY_COUNT(calls));
 }
-
-/* The notifier is the daemon's only child. */
-bool fuse_thread_may_be_visitor(const struct fuse_request *request)
-{
-    char text[FUSE_CALLER_TEXT];
-    const char *line = fuse_caller_status(request, text) ? strstr(text, "\nPPid:") : NULL;
-    return !line || strtol(line + strlen("\nPPid:"), NULL, 10) == getpid();
-}

@@ -52,8 +52,6 @@ may_yield enum fuse_lock_state fuse_thread_has_lock(const struct fuse_request *r
 may_yield bool fuse_thread_replaces_none(const struct fuse_request *request);
 may_yield bool fuse_thread_changes_name(const struct fuse_request *request);
 may_yield bool fuse_thread_adds_name(const struct fuse_request *request);
-/* struct fuse_device.may_be_visitor, the same way. */
-bool fuse_thread_may_be_visitor(const struct fuse_request *request);
 /* The user who asks. If the kernel does not tell, it is the one of his process, whatever the mount
  * maps: right for what only the host's root may. FUSE_ID_UNKNOWN: not known. */
 uint32_t fuse_caller_uid(const struct fuse_request *request);

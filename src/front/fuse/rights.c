@@ -16,8 +16,8 @@
  * R2. The notifier's own question about the root does not wait. Each visit begins there.
  * R3. Notifications leave the kernel time to take new rights. Mounts without visits have only that.
  *
- * Limits. Without visits, one check may go by the old rights. So may one of the root by a thread
- * that /proc does not show, and one of an inode that has no row (inodes.c).
+ * Limits. Without visits, one check may go by the old rights. So may one of an inode that has no
+ * row (inodes.c).
  *
  * Not here. The rights of regular files (sizes.c). */
 #include "front/fuse/rights.h"
@@ -80,7 +80,7 @@ void fuse_rights_bring(struct fuse_request *request, const struct wire_attr *att
 {
     fuse_rights_note(request->front, request->node, attr);
     struct fuse_rights *rights = rights_of(request->front, request->node);
-    if (!rights || !rights->needs_visit || fuse_visit_may_enter(request)) /* R2 */
+    if (!rights || !rights->needs_visit || fuse_visit_enters(request)) /* R2 */
         return;
     const uint64_t new_ns = rights->new_ns;
     const int result = visit_twice(request);

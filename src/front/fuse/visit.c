@@ -397,12 +397,12 @@ void fuse_visit_await(struct fuse_front *front, uint64_t ino)
 
 /* ---- its requests ---------------------------------------------------------------------------- */
 
-bool fuse_visit_may_enter(const struct fuse_request *request)
+bool fuse_visit_enters(const struct fuse_request *request)
 {
     const struct fuse_device *device = request->device;
     return request->node == client_root(request->front->client) &&
-           !list_empty(&request->front->visits) && device->may_be_visitor &&
-           device->may_be_visitor(request);
+           !list_empty(&request->front->visits) && device->is_visitor &&
+           device->is_visitor(request);
 }
 
 static bool is_of(const struct fuse_visit *visit, const struct fuse_request *request,

@@ -51,8 +51,8 @@ may_yield void fuse_visit_await_shortened(struct fuse_front *front, uint64_t ino
 /* Wait for the end of a visit of the inode, if one is under way; for a second at most. */
 may_yield void fuse_visit_await(struct fuse_front *front, uint64_t ino);
 
-/* May this be a request of the notifier, which opens the root at the start of a visit? */
-bool fuse_visit_may_enter(const struct fuse_request *request);
+/* Is this a request of the notifier, which opens the root at the start of a visit? */
+bool fuse_visit_enters(const struct fuse_request *request);
 /* Is this LOOKUP or REMOVEXATTR one of a visit? NULL: no. The result is good until the next yield.
  */
 struct fuse_visit *fuse_visit_of(const struct fuse_request *request, struct slice name);
