@@ -27,8 +27,8 @@
  * change, and the ACL from after it. So its word counts only if the file is as the thread was told.
  *
  * On a mount with the option idmap, the kernel does not tell uid and gid of an open, because they
- * may mean others there. So what not everybody may do is allowed by the second way only: if the
- * rights are new, the program's open takes a second try, unless the node is sure (sure.c).
+ * may mean others there. So if the rights are new, an open that not everybody may do takes a second
+ * try. It takes none if the kernel surely has the owners and the mode, and no ACL (sure.c).
  *
  * O_TRUNC. The kernel sends it as a SETATTR after the OPEN, and names no file. That belongs to the
  * same try, so it counts as a call on the file that the thread has opened last.

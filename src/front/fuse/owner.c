@@ -9,11 +9,13 @@
  *
  * Way. The request says that it counts only if the caller is the owner. That costs nothing. If it
  * is refused, /proc says whether he has the capability. He then asks again in the owner's name.
+ * Who may remove any name asks again in his own, so that the trash names him.
  *
  *     SETATTR as 1001 --> EPERM --> the owner is 0 --> CAP_FOWNER? --yes--> SETATTR as 0
  *
  * Invariants.
- * N1. The owner is compared in the transaction that makes the change, also in a second try.
+ * N1. The owner is compared in the transaction that makes the change, also in a second try in
+ *     his name.
  * N2. A capability counts only for owners whom the caller's user namespace has. Anybody can get
  *     all capabilities in a new one.
  * N3. An inode gets the set-group-id bit only from a member of the group that it has then.

@@ -50,7 +50,7 @@
  * still, if the lock was not awaited (T5 in tail.c): the kernel drops the visit's answer, too.
  *
  * Not here. What the kernel zeroes in its pages because its size is old (tail.c). The rights of
- * directories (rights.c). */
+ * other kinds of inodes (rights.c). */
 #include "front/fuse/fuse_internal.h"
 
 #include <sys/stat.h>

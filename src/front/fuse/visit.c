@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-/* Visits: system calls of our own on a file or directory of the mount.
+/* Visits: system calls of our own on an inode of the mount.
  *
  * Problem. No notification keeps writers out of a file (tail.c), and none tells the kernel a
  * smaller size (sizes.c). A program can do both.
@@ -12,7 +12,7 @@
  *         `-- waits ------------------------------------------'-> works -> answer
  *
  * To bring attributes, it opens the handle of a node that does not exist. Linux looks up "." there,
- * and we answer with the file or directory. It takes the attributes before it sees that this is
+ * and we answer with the inode. It takes the attributes before it sees that this is
  * another node (fuse_get_dentry), and gives up.
  *
  * To learn the size that the kernel has, it opens the file and calls statx(2) with a flag that
@@ -59,7 +59,7 @@ struct fuse_visit {
     struct list link; /* in front->visits, until the call has ended */
     struct fuse_front *front;
     uint64_t ino;
-    uint64_t dir;    /* the node of a directory; 0: it is a file */
+    uint64_t dir;    /* its node, if it is no regular file; else 0 */
     uint64_t handle; /* the node that does not exist */
     uint32_t number; /* in its name (V5) */
     uint32_t refs;
