@@ -1,15 +1,23 @@
 project('claudefs', 'c', version: '0.1.0', license: 'MIT', meson_version: '>= 0.63',
-  default_options: ['c_std=gnu17', 'warning_level=2', 'buildtype=debugoptimized', 'werror=true'])
+  default_options: ['warning_level=2', 'buildtype=debugoptimized', 'werror=true'])
 
 cc = meson.get_compiler('c')
-add_project_arguments('-D_GNU_SOURCE', language: 'c')
+if not cc.version().version_compare({'gcc': '>= 16', 'clang': '>= 22'}.get(cc.get_id(), '< 0'))
+  error(('ClaudeFS needs GCC 16 or clang 22, or a newer one, and this is @0@ @1@. ' +
+         'Remove the build directory, and run ./dev build, or name another compiler in CC.').format(cc.get_id(), cc.version()))
+endif
+language = ['-std=gnu23', '-D_GNU_SOURCE'] # the meson of Debian 12 does not know that value of c_std
+add_project_arguments(language, language: 'c')
+if cc.get_id() == 'gcc' # else {0} clears only the first member of a union, and no padding. clang clears all.
+  add_project_arguments('-fzero-init-padding-bits=all', language: 'c')
+endif
 add_project_arguments(cc.get_supported_arguments([
   '-Wshadow', '-Wconversion', '-Wno-sign-conversion', '-Wmissing-prototypes', '-Wstrict-prototypes',
   '-Wvla', '-Wswitch-enum', '-Wimplicit-fallthrough', '-Wundef', '-Wcast-qual', '-Wwrite-strings',
   '-Wformat=2', '-Wlogical-op', '-Wduplicated-cond', '-fno-common', '-fvisibility=hidden',
   '-fno-omit-frame-pointer', '-Wno-gnu-statement-expression', '-Wno-unused-parameter',
 ]), language: 'c')
-# With type-based aliasing, gcc 12 makes an endless loop of one that moves the nodes of a list to another list of the same
+# With type-based aliasing, gcc has made an endless loop of one that moves the nodes of a list to another list of the same
 # struct, if that struct was found by container_of.
 add_project_arguments('-fno-strict-aliasing', language: 'c')
 if get_option('b_sanitize') != 'none' # its null checks make gcc see null formats everywhere

@@ -8,7 +8,7 @@ Summary:        Distributed POSIX file system
 License:        MIT
 Source0:        %{name}-%{version}.tar.gz
 ExclusiveArch:  x86_64 aarch64
-BuildRequires:  gcc meson python3 systemd-rpm-macros systemtap-sdt-devel
+BuildRequires:  (gcc >= 16 or clang >= 22) meson python3 systemd-rpm-macros systemtap-sdt-devel
 BuildRequires:  pkgconfig(blkid) pkgconfig(cmocka) pkgconfig(jansson) pkgconfig(libcurl) pkgconfig(libfabric) pkgconfig(libisal)
 BuildRequires:  pkgconfig(liblz4) pkgconfig(liburing) pkgconfig(libxxhash) pkgconfig(libzstd) pkgconfig(openssl)
 BuildRequires:  pkgconfig(krb5-gssapi) pkgconfig(libtirpc) rpcgen
@@ -75,7 +75,7 @@ The header, the man pages and the examples of libclaudefs.
 # Only the programs, the library and the man pages: the tests need root, FUSE and an hour.
 %build
 %set_build_flags
-meson setup build --buildtype=plain --prefix=%{_prefix} --sbindir=%{_sbindir} --libdir=%{_libdir} \
+CC=$(unset CC; tools/compiler) meson setup build --buildtype=plain --prefix=%{_prefix} --sbindir=%{_sbindir} --libdir=%{_libdir} \
     -Dwerror=false -Db_pie=true -Dmount_helper_dir=%{_sbindir}
 ninja -C build %{?_smp_mflags} src/cmd/claudefs src/cmd/claudefsd src/cmd/claudefs-nfs libclaudefs preload man
 

@@ -23,7 +23,7 @@ man_pages = []
 foreach program, section : {'claudefs': '1', 'claudefsd': '8', 'claudefs-nfs': '8'}
   man_pages += custom_target(input: '..' / 'src/cmd' / program.underscorify() + '.c', output: program + '.' + section,
     depfile: program + '.d',
-    command: [find_program('../tools/make-man'), '@OUTPUT@', '@INPUT@', cc.cmd_array(), '-std=gnu17', '-D_GNU_SOURCE',
+    command: [find_program('../tools/make-man'), '@OUTPUT@', '@INPUT@', cc.cmd_array(), language,
       '-I' + meson.project_source_root() / 'src', '-I' + meson.project_source_root() / 'include',
       '-MD', '-MF', '@DEPFILE@', '-MT', '@OUTPUT@'],
     install: true, install_dir: get_option('mandir') / 'man' + section)

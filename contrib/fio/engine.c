@@ -23,11 +23,13 @@ struct options {
 };
 
 #define OPTION(field, kind, text)                                                                  \
-    {                                                                                              \
-        .name = "cfs_" #field, .lname = "ClaudeFS " #field, .type = kind, .help = text,            \
-        .off1 = offsetof(struct options, field), .category = FIO_OPT_C_ENGINE,                     \
-        .group = FIO_OPT_G_INVALID                                                                 \
-    }
+    {.name = "cfs_" #field,                                                                        \
+     .lname = "ClaudeFS " #field,                                                                  \
+     .type = kind,                                                                                 \
+     .help = text,                                                                                 \
+     .off1 = offsetof(struct options, field),                                                      \
+     .category = FIO_OPT_C_ENGINE,                                                                 \
+     .group = FIO_OPT_G_INVALID}
 
 static struct fio_option options[] = {
     OPTION(cluster, FIO_OPT_STR_STORE, "Addresses, or the directory of a demo (this user's)"),

@@ -22,12 +22,12 @@ struct mem_heap *mem_heap_set(struct mem_heap *heap);  /* returns the previous o
 uint64_t mem_heap_bytes(const struct mem_heap *heap);  /* bytes now allocated (NULL: default) */
 uint64_t mem_heap_allocs(const struct mem_heap *heap); /* allocations made, ever */
 
-void *mem_alloc(size_t bytes) __attribute__((malloc));
-void *mem_zalloc(size_t bytes) __attribute__((malloc));
+void *mem_alloc(size_t bytes) __attribute__((malloc, returns_nonnull));
+void *mem_zalloc(size_t bytes) __attribute__((malloc, returns_nonnull));
 void *mem_realloc(void *pointer, size_t bytes);
 void mem_free(void *pointer); /* NULL is fine */
 char *mem_strdup(const char *text);
 /* alignment: a power of two from 16 to 4096. Freed with mem_free. */
-void *mem_alloc_aligned(size_t bytes, size_t alignment) __attribute__((malloc));
+void *mem_alloc_aligned(size_t bytes, size_t alignment) __attribute__((malloc, returns_nonnull));
 
 #endif

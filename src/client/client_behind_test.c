@@ -81,7 +81,7 @@ static void gather_body(void)
     fiber_sleep(NS_PER_MS);
     uint32_t asked = requests(), writes = fake.calls[RPC_OBJ_WRITE];
     for (uint32_t i = 0; i < 50; i++)
-        take(file, OLD_BYTES + i * SMALL, new + i *SMALL, SMALL);
+        take(file, OLD_BYTES + i * SMALL, new + i * SMALL, SMALL);
     client_file_attr(file, &attr);
     CHECK(attr.size == OLD_BYTES + 50 * SMALL && attr.mtime.ns > before.mtime.ns);
     CHECK(attr.blocks * 512 >= attr.size);

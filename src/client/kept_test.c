@@ -24,7 +24,7 @@ static struct shared {
     struct kept_work work;
     uint32_t sent;  /* the call may have been sent */
     uint32_t heard; /* its slot may be used again */
-} * shared;
+} *shared;
 
 static void *shared_new(size_t bytes)
 {
@@ -87,7 +87,7 @@ static const struct range_lock lock_calls[] = {
 static struct locking {
     struct kept_locker row;
     uint32_t done; /* calls that have happened at the server */
-} * locking;
+} *locking;
 static uint64_t truth[ARRAY_COUNT(lock_calls) + 1]; /* by done: the digest of what he has */
 
 static void lock_and_unlock(void)

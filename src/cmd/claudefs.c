@@ -34,15 +34,9 @@
 #include "cmd/upgrade.h"
 #include "cmd/volume_admin.h"
 
-#define OPTIONS_END                                                                                \
-    {                                                                                              \
-        NULL, 0, NULL, NULL                                                                        \
-    }
+#define OPTIONS_END {NULL, 0, NULL, NULL}
 #define DEMO_DIR                                                                                   \
-    {                                                                                              \
-        "dir", 0, "DIR",                                                                           \
-            "where it lives (default $XDG_STATE_HOME/claudefs/demo or ~/.claudefs/demo)"           \
-    }
+    {"dir", 0, "DIR", "where it lives (default $XDG_STATE_HOME/claudefs/demo or ~/.claudefs/demo)"}
 
 static const struct command_option demo_up_options[] = {
     {"nodes", 0, "N", "how many servers, 1 to 16 (default 3)"},
@@ -102,17 +96,13 @@ static const struct command_option fsck_options[] = {
     OPTIONS_END,
 };
 #define READABLE_DATA                                                                              \
-    {                                                                                              \
-        "readable-data", 0, NULL,                                                                  \
-            "file data is not encrypted on the network, only protected against changes: faster, "  \
-            "for networks where nobody listens"                                                    \
-    }
+    {"readable-data", 0, NULL,                                                                     \
+     "file data is not encrypted on the network, only protected against changes: faster, "         \
+     "for networks where nobody listens"}
 #define ENCRYPT                                                                                    \
-    {                                                                                              \
-        "encrypt", 0, NULL,                                                                        \
-            "encrypt all that the disk holds; so do the servers that join later. The disk "        \
-            "cannot be read without a file that is named then: keep a copy of it"                  \
-    }
+    {"encrypt", 0, NULL,                                                                           \
+     "encrypt all that the disk holds; so do the servers that join later. The disk "               \
+     "cannot be read without a file that is named then: keep a copy of it"}
 static const struct command_option device_format_options[] = {
     {"authority", 0, "FILE",
      "the new cluster's authority, the same on every server (made by claudefs key authority)"},

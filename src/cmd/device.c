@@ -48,9 +48,9 @@ static int by_name(const void *a, const void *b)
 /* Disks and NVMe character devices; not what is only memory, optical, or made of other devices. */
 static bool interesting(const char *name)
 {
-    static const char *const not [] = {".", "ram", "sr", "fd", "zram", "loop"};
-    for (size_t i = 0; i < ARRAY_COUNT(not ); i++)
-        if (strncmp(name, not [i], strlen(not [i])) == 0)
+    static const char *const not[] = {".", "ram", "sr", "fd", "zram", "loop"};
+    for (size_t i = 0; i < ARRAY_COUNT(not); i++)
+        if (strncmp(name, not[i], strlen(not[i])) == 0)
             return false;
     return true;
 }

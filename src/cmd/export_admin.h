@@ -17,14 +17,11 @@
         {"sec", 0, "sys,krb5,krb5i,krb5p",                                                         \
          "how clients may say who their users are (default sys)"},                                 \
         {"tls", 0, NULL, "only over TLS"}, {"labels", 0, NULL, "with security labels (NFS 4.2)"},  \
-    {                                                                                              \
-        "any-port", 0, NULL, "believe clients also if they call from ports that any user can take" \
-    }
+        {"any-port", 0, NULL,                                                                      \
+         "believe clients also if they call from ports that any user can take"}
 #define EXPORT_KEYS_OPTION                                                                         \
-    {                                                                                              \
-        "keys", 0, "FOLDER",                                                                       \
-            "of the gateway (default for root /etc/claudefs/nfs, else ~/.claudefs/nfs)"            \
-    }
+    {"keys", 0, "FOLDER",                                                                          \
+     "of the gateway (default for root /etc/claudefs/nfs, else ~/.claudefs/nfs)"}
 
 /* claudefs export add, ls, remove: what NFS gateways serve. They return the exit code. */
 int command_export_add(const struct command_line *line);

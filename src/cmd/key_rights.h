@@ -12,9 +12,7 @@
         {"squash", 0, "root|all[:UID:GID]", "who counts as a nobody (65534), or as that user"},    \
         {"idmap", 0, "[u:|g:]INSIDE:OUTSIDE:COUNT,...",                                            \
          "users and groups, or one of both, that have other numbers in the cluster"},              \
-    {                                                                                              \
-        "expires", 0, "TIME|DATE", "when it ends: in 30d (h, m, s), or on 2027-01-31"              \
-    }
+        {"expires", 0, "TIME|DATE", "when it ends: in 30d (h, m, s), or on 2027-01-31"}
 
 /* What the line gives. EX_OK, or EX_USAGE after a report. */
 must_check int key_rights_parse(const struct command_line *line, struct map_rights *ret_rights);

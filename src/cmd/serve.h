@@ -19,11 +19,9 @@
 #include "session/serve_dir.h"
 
 #define CLASS_OPTION                                                                               \
-    {                                                                                              \
-        "class", 0, "CLASS",                                                                       \
-            "fast (default), or dense: the disk is large and slow. Metadata and what programs "    \
-            "change stay on fast ones, packed files go to dense ones"                              \
-    }
+    {"class", 0, "CLASS",                                                                          \
+     "fast (default), or dense: the disk is large and slow. Metadata and what programs "           \
+     "change stay on fast ones, packed files go to dense ones"}
 #define SERVE_OPTIONS                                                                              \
     {"dir", 0, "DIR", "what the server keeps (default /var/lib/claudefs, or ~/.claudefs/server)"}, \
         {"size", 0, "SIZE",                                                                        \
@@ -31,17 +29,11 @@
         {"listen", 0, "ADDR,...",                                                                  \
          "where to serve: HOST:PORT, or HOST:PORT,HOST:PORT for a machine with two links "         \
          "(default: that of the default route, or of the way to the cluster; from port 7400)"},    \
-    {                                                                                              \
-        "force", 0, NULL, "overwrite what is on the disk"                                          \
-    }
+        {"force", 0, NULL, "overwrite what is on the disk"}
 #define RACK_OPTION                                                                                \
-    {                                                                                              \
-        "rack", 0, "NAME", "servers of one rack may fail together: copies go to different ones"    \
-    }
+    {"rack", 0, "NAME", "servers of one rack may fail together: copies go to different ones"}
 #define ENCRYPT_OWN                                                                                \
-    {                                                                                              \
-        "encrypt", 0, NULL, "encrypt all that the disk holds, also if the others do not"           \
-    }
+    {"encrypt", 0, NULL, "encrypt all that the disk holds, also if the others do not"}
 
 /* EX_OK if this kernel can run a server; else as serve_without_uring. */
 int serve_check_kernel(void);

@@ -28,9 +28,7 @@ int session_refused(const struct session_seeds *seeds, int result);
 /* The rows that go with it. */
 #define SESSION_OPTIONS                                                                            \
     {"dir", 0, "DIR", "the cluster of the demo or server in DIR (default: what there is)"},        \
-    {                                                                                              \
-        "cluster", 0, "ADDR,...", "any cluster, by addresses of some of its servers"               \
-    }
+        {"cluster", 0, "ADDR,...", "any cluster, by addresses of some of its servers"}
 
 /* Run act in a fiber with the map of the cluster, for an administrator's orders. The exit code,
  * after a report if the cluster cannot be reached. */

@@ -8,9 +8,8 @@
 #define VOLUME_OPTIONS                                                                             \
     {"send", 0, "WAY",                                                                             \
      "with two sites: both, out (only this site changes it), in, off or inherit"},                 \
-    {                                                                                              \
-        "locks", 0, "HOW", "with two sites: local (they hold within each site), refuse or inherit" \
-    }
+        {"locks", 0, "HOW",                                                                        \
+         "with two sites: local (they hold within each site), refuse or inherit"}
 
 /* claudefs volume: all return an exit code. */
 int command_volume_create(const struct command_line *line);

@@ -271,7 +271,7 @@ static may_yield void lies_end_the_link(void)
 {
 #define LIE(name, messages)                                                                        \
     {                                                                                              \
-#name, name, messages                                                                      \
+        #name, name, messages                                                                      \
     }
     static const struct {
         const char *name;
@@ -408,7 +408,7 @@ int main(int argc, char **argv)
 {
 #define TEST(name)                                                                                 \
     {                                                                                              \
-#name, in_a_reactor, NULL, NULL, (void *)(uintptr_t)name                                   \
+        #name, in_a_reactor, NULL, NULL, (void *)(uintptr_t)name                                   \
     }
     const struct CMUnitTest tests[] = {
         TEST(lies_end_the_link),

@@ -124,7 +124,7 @@ static void fiber_free(struct reactor *reactor, struct fiber *fiber)
 
 static int by_address(const void *a, const void *b)
 {
-    return (uintptr_t) * (void *const *)a < (uintptr_t) * (void *const *)b ? -1 : 1;
+    return (uintptr_t)*(void *const *)a < (uintptr_t)*(void *const *)b ? -1 : 1;
 }
 
 void fiber_pool_fini(struct reactor *reactor)

@@ -43,11 +43,9 @@ bool key_is_due(const struct key_owner *owner)
 
 bool key_succeeds(const struct key_owner *new, const struct key_owner *old)
 {
-    return old->role != KEY_STRANGER &&
-           new->role == old->role &&new->number ==
-               old->number &&new->ends_s >
-                   old->ends_s &&memcmp(&new->cluster, &old->cluster, sizeof old->cluster) ==
-               0 &&
+    return old->role != KEY_STRANGER && new->role == old->role && new->number == old->number &&
+           new->ends_s > old->ends_s &&
+           memcmp(&new->cluster, &old->cluster, sizeof old->cluster) == 0 &&
            memcmp(new->public_part, old->public_part, sizeof old->public_part) == 0;
 }
 

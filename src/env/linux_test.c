@@ -640,7 +640,7 @@ static void pipe_writer(void *arg)
 {
     int fd = *(int *)arg;
     fiber_sleep(NS_PER_MS);
-    struct iovec parts[2] = {{(void *)(uintptr_t) "ab", 2}, {(void *)(uintptr_t) "cde", 3}};
+    struct iovec parts[2] = {{(void *)(uintptr_t)"ab", 2}, {(void *)(uintptr_t)"cde", 3}};
     int64_t put = linux_fd_writev(fd, parts, 2);
     assert(put == 5);
 }

@@ -50,8 +50,8 @@ int group_fixture_start(const struct group_fixture *fixture, struct rpc **ret_rp
         .store = fixture->store,
         .log_memory_bytes = fixture->log_memory_bytes,
         .content = {[MAP_GROUP_META] = fixture->content, [MAP_GROUP_DATA] = fixture->content},
-        .content_context =
-            {[MAP_GROUP_META] = fixture->context, [MAP_GROUP_DATA] = fixture->context},
+        .content_context = {[MAP_GROUP_META] = fixture->context,
+                            [MAP_GROUP_DATA] = fixture->context},
     };
     struct group_host *groups = group_host_new(rpc, &options);
     const struct store_options store_options = {

@@ -324,10 +324,7 @@ static void a_role_is_renewed(struct world *world)
     EXPECT(3, {NULL, "ttl-seconds", 500, "", ""}, {NULL, "security-token:t/1\n", GOOD});
 }
 
-#define STORY(story)                                                                               \
-    {                                                                                              \
-        .name = #story, .test_func = run, .initial_state = story                                   \
-    }
+#define STORY(story) {.name = #story, .test_func = run, .initial_state = story}
 
 int main(void)
 {

@@ -26,7 +26,7 @@ enum { PAUSE_MAX = 4096, PROBE_EVERY = 64, AHEAD_MIN = 4 * SHARE_PAGE_BYTES };
 #define CROWDED_NS   (100 * NS_PER_MS)
 #define SLOW_NS      (10 * NS_PER_US) /* a read has asked the daemon, */
 #define BYTES_PER_NS 2                /* if it took that, beside its copy */
-#define NOT_SERVED   ((ssize_t)-1)
+#define NOT_SERVED   ((ssize_t) - 1)
 #define REPLACED     ((ssize_t)INT32_MIN) /* no errno */
 
 #define GUESS(field)       atomic_load_explicit(&(field), memory_order_relaxed)

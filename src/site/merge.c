@@ -309,7 +309,7 @@ static may_yield int merge_bytes(struct merge *merge)
         return MERGE_WAITS;
     if (!(theirs->head.state & FEED_CARRIED)) {
         int result = merge_fetched(merge);
-        return result == MERGE_WAITS && PLANT(SITE_NAME_FIRST)              ? merge->waits = true,
+        return result == MERGE_WAITS && PLANT(SITE_NAME_FIRST) ? merge->waits = true,
                                                                  MERGE_NEXT : result;
     }
     int result = lose_bytes(merge);

@@ -343,7 +343,7 @@ static bool run_seed(uint64_t seed, bool asked)
     cluster_start(&run->cluster, seed, NODES, 2);
     run->holder_host = sim_node_new(run->cluster.sim, "10.0.0.100");
     run->other_host = sim_node_new(run->cluster.sim, "10.0.0.101");
-    void (*play)(struct run * run) = scenes[(seed - 1) % ARRAY_COUNT(scenes)];
+    void (*play)(struct run *run) = scenes[(seed - 1) % ARRAY_COUNT(scenes)];
     run->delegates = play == play_delegation;
     RUN_ON(run->holder_host, begin_fiber);
     RUN_ON(run->other_host, other_begins_fiber);

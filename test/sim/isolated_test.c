@@ -268,7 +268,7 @@ static void play_crowd(struct run *run)
 static bool run_seed(uint64_t seed, bool asked)
 {
     static const uint64_t cuts_ms[] = {0, 1100, 1600, 2200, 3000, 5000, 12000};
-    static void (*const others[])(struct run * run) = {
+    static void (*const others[])(struct run *run) = {
         play_poor_network,
         play_second_lease,
         play_crowd,

@@ -189,8 +189,8 @@ static void holder_comes_back(struct run *run)
 
 static bool run_seed(uint64_t seed, bool asked)
 {
-    static void (*const parts[])(struct run * run) = {holder_dies, primary_dies, owner_moves,
-                                                      holder_comes_back};
+    static void (*const parts[])(struct run *run) = {holder_dies, primary_dies, owner_moves,
+                                                     holder_comes_back};
     struct run *run = calloc(1, sizeof *run);
     struct fsck_counts found;
     (void)asked;

@@ -520,8 +520,8 @@ static void confined(struct user *user)
 
 static void user_fiber(void *arg)
 {
-    static void (*const tries[KEYS])(struct user * user) = {reader, reader, squashed,
-                                                            mapped, ends,   confined};
+    static void (*const tries[KEYS])(struct user *user) = {reader, reader, squashed,
+                                                           mapped, ends,   confined};
     struct user *user = arg;
     const char *texts[1] = {user->text};
     expect(user->run, "use a key", net_use_keys(texts, 1), 0);

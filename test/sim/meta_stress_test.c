@@ -197,7 +197,7 @@ static void contest(struct worker *worker)
 
 static void work(void *arg)
 {
-    static void (*const steps[])(struct worker * worker) = {
+    static void (*const steps[])(struct worker *worker) = {
         make, make, make, take_away, rename_some, rename_some, link_some, use_removed, contest};
     struct worker *worker = arg;
     for (; worker->steps < STEPS && !worker->run->failed; worker->steps++) {

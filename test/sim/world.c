@@ -369,7 +369,7 @@ static bool is_judged(const struct world *world, uint32_t load)
 static void each_load(struct world *world, bool finish)
 {
     for (uint32_t i = 0; i < LOAD_KINDS && !world->failed; i++) {
-        void (*fn)(struct world * world) = finish ? loads[i]->finish : loads[i]->setup;
+        void (*fn)(struct world *world) = finish ? loads[i]->finish : loads[i]->setup;
         if (fn && (world->scenario.loads & (1u << i)) && (!finish || is_judged(world, i)))
             fn(world);
     }

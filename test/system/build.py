@@ -17,7 +17,7 @@ def test():
     run("git", "clone", "-q", "--shared", ROOT, clone)  # tools.py copies the history
     begin = time.monotonic()
     run("meson", "setup", "build", "-Doptimization=0", "-Ddebug=false", cwd=clone, timeout=100,
-        env={"CC": "cc", **os.environ})  # or meson takes ccache, and no compiler may run
+        env={**os.environ, "CC": run(f"{ROOT}/tools/compiler").strip()})  # or meson takes ccache, and no compiler may run
     run("ninja", "-C", "build", *TARGETS, cwd=clone, timeout=350)
     note(f"built in {time.monotonic() - begin:.0f} s")
     check("[       OK ]" in run("build/" + STORE_TEST, cwd=clone), "the test that was built runs no case")

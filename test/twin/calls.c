@@ -362,14 +362,8 @@ static int64_t run_getlock(struct side *side, const struct call *call)
 
 /* ---- the table ---- */
 
-#define CHOICE(value, feature)                                                                     \
-    {                                                                                              \
-        value, #value, FEATURE_##feature                                                           \
-    }
-#define LAST                                                                                       \
-    {                                                                                              \
-        0, NULL, FEATURE_DATA                                                                      \
-    }
+#define CHOICE(value, feature) {value, #value, FEATURE_##feature}
+#define LAST                   {0, NULL, FEATURE_DATA}
 
 static const struct choice opens[] = {
     CHOICE(O_RDONLY, DATA),

@@ -407,14 +407,8 @@ static int directory_remove_one(struct place *place, uint64_t *value)
     return done(rmdir(place->path));
 }
 
-#define TWO_WAYS                                                                                   \
-    {                                                                                              \
-        "by name", "by descriptor"                                                                 \
-    }
-#define ONE_WAY                                                                                    \
-    {                                                                                              \
-        "", ""                                                                                     \
-    }
+#define TWO_WAYS {"by name", "by descriptor"}
+#define ONE_WAY  {"", ""}
 
 /* clang-format off */
 const struct register_kind register_kinds[REGISTER_KINDS] = {

@@ -265,7 +265,7 @@ int nvme_open(struct linux_disk *disk, uint32_t flags)
     if (!linux_of(disk->base.reactor)->passthrough)
         return refuse(disk, "NVMe passthrough needs io_uring, which is not in use here");
     disk->nvme = mem_zalloc(sizeof *disk->nvme);
-    disk->nvme->namespace = (uint32_t) namespace;
+    disk->nvme->namespace = (uint32_t)namespace;
     int result = hold_block_device(disk, flags);
     void *page = mem_alloc_aligned(NVME_PAGE, NVME_PAGE);
     if (result == 0)

@@ -306,9 +306,11 @@ bool fuse_caller_may_chown(const struct fuse_request *request)
 {
     static const long calls[] = {
 #ifdef SYS_chown
-        SYS_chown, SYS_lchown,
+        SYS_chown,
+        SYS_lchown,
 #endif
-        SYS_fchown, SYS_fchownat,
+        SYS_fchown,
+        SYS_fchownat,
 #ifdef __x86_64__
         /* Those of i386. No 64-bit call with such a number sends a SETATTR. */
         212, /* chown32 */
