@@ -105,8 +105,8 @@ class Walk:
             kind, pointer = c_calls.split(rest)[:2]
             self.origin[assign.group(1)] = last(pointer)
             lent = self.use(state, pointer)
-            result = lent if kind.endswith("*") else 0
-        elif operation in ("getelementptr", "bitcast"):
+            result = lent if kind.endswith("ptr") else 0
+        elif operation == "getelementptr":
             result = state.get((REGISTER.findall(rest) or [""])[0], 0)
         elif operation == "select":
             for name in REGISTER.findall(rest):

@@ -1,23 +1,28 @@
 # SPDX-License-Identifier: MIT
 """Where the sources declare functions and function pointers, and whether with a mark (see
 check-yield). The layout is clang-format's: a function's declaration starts in column 0, with its
-type and name in one line."""
+type and name in one line. Attributes may stand before it."""
 import functools
 import os
 import re
 
 NOT_CODE = re.compile(r'//[^\n]*|/\*.*?\*/|"(?:\\.|[^"\\\n])*"|\'(?:\\.|[^\'\\\n])*\'', re.S)
 DIRECTIVE = re.compile(r"^[ \t]*#(?:[^\n]*\\\n)*[^\n]*", re.M)
-DECLARATION = re.compile(r"^((?:[A-Za-z_]\w*[ *]+)+)(\w+)(?=\()", re.M)
-TYPEDEF = re.compile(r"^typedef ([^;{}]*?\(\*(\w+)\)\([^;]*);", re.M)
-STRUCT = re.compile(r"\b(?:struct|union) (\w+)\s*\{")
+ATTRIBUTE = re.compile(r"(?:\[\[.*?\]\]|\b(?:alignas|__attribute__)"
+                       r"\((?:[^()]|\((?:[^()]|\([^()]*\))*\))*\)) *", re.S)
+DECLARATION = re.compile(r"^\f*((?:[A-Za-z_]\w*[ *\f]+)+)(\w+)(?=\()", re.M)
+TYPEDEF = re.compile(r"^\f*typedef ([^;{}]*?\(\*(\w+)\)\([^;]*);", re.M)
+STRUCT = re.compile(r"\b(?:struct|union) \f*(\w+)\s*\{")
 
 
 def blank(text):
-    """The text with all but code as spaces; every character keeps its place."""
-    def spaces(match):
-        return re.sub(r"[^\n]", " ", match.group())
-    return DIRECTIVE.sub(spaces, NOT_CODE.sub(spaces, text))
+    """The text with all but code as spaces; every character keeps its place.
+
+    Attributes become form feeds. So a declaration behind one differs from an indented line.
+    """
+    def filler(char):
+        return lambda match: re.sub(r"[^\n]", char, match.group())
+    return ATTRIBUTE.sub(filler("\f"), DIRECTIVE.sub(filler(" "), NOT_CODE.sub(filler(" "), text)))
 
 
 def closing(text, start):
@@ -34,7 +39,7 @@ def closing(text, start):
 def places_in(text):
     """The fields or parameters that may hold a function pointer. The search is slow, and a struct is asked for often."""
     return list(re.finditer(r"[^;{},]*\(\*(?:const )?(\w+)(?:\[[^\]]*\])?\)\(|"
-                            r"\b(\w+) (?:const )?\*?(\w+)\b(?=\s*[;,\[)]|$)", text))
+                            r"\b(\w+) \f*(?:const )?\*?(\w+)\b(?=\s*[;,\[)]|$)", text))
 
 
 class Declaration:
@@ -44,7 +49,7 @@ class Declaration:
         self.path = path
         self.at = at  # where it starts in the file
         self.text = text
-        self.static = text.startswith("static ")
+        self.static = "static" in text.split("(")[0].split()
         self.name = (re.findall(r"\(\*(?:const )?(\w+)", text) or [None])[0]  # of a pointer
         self.marked = mark in text.split("(")[0].split()
 
@@ -63,7 +68,7 @@ class Sources:
                 end = closing(code, match.end()) + 1
                 if not match.group(1).startswith(("typedef ", "return ", "else ")):
                     self.functions.setdefault(match.group(2), []).append(
-                        Declaration(path, match.start(), code[match.start():end], mark))
+                        Declaration(path, match.start(1), code[match.start(1):end], mark))
             for match in TYPEDEF.finditer(code):
                 self.typedefs[match.group(2)] = \
                     Declaration(path, match.start(), match.group(1), mark)
