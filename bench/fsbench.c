@@ -47,7 +47,7 @@ static uint64_t bytes;
 static pthread_barrier_t start_line;
 static const struct phase *phase;
 
-static _Noreturn void die(const char *what, const char *where)
+[[noreturn]] static void die(const char *what, const char *where)
 {
     fprintf(stderr, "fsbench: cannot %s %s: %s\n", what, where, strerror(errno));
     exit(1);

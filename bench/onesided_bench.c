@@ -75,7 +75,7 @@ static void measure(const char *name, void (*step)(struct port_rma *rma), struct
     printf("%-20s p50 %.2f us\n", name, ns[ROUNDS / 2] / 1e3);
 }
 
-static no_return void serve(int pipe_out, int pipe_in)
+[[noreturn]] static void serve(int pipe_out, int pipe_in)
 {
     struct port_rma rma = {.data = row};
     char opened;

@@ -114,9 +114,9 @@ static void measure_method(const uint8_t *data, uint32_t frames, enum pack_metho
         int result = unsqueeze(squeezer, method, slice_of(squeezed, bytes), back, FRAME_BYTES);
         out_s += cpu_s() - between;
         assert(result == 0);
-        paid += FRAME_BYTES;
+        paid += (double)FRAME_BYTES;
     }
-    (void)snprintf(text, sizeof text, "%s, to %.0f%%", name, 100 * left / PACK_BYTES);
+    (void)snprintf(text, sizeof text, "%s, to %.0f%%", name, 100 * left / (double)PACK_BYTES);
     row(text, PACK_BYTES, in_s);
     (void)snprintf(text, sizeof text, "%s, back", name);
     if (paid > 0)

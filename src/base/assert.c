@@ -4,7 +4,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-no_return void assert_fail(const char *expression, const char *file, int line, const char *function)
+[[noreturn]] void assert_fail(const char *expression, const char *file, int line,
+                              const char *function)
 {
     fprintf(stderr,
             "claudefs: assertion failed: %s (%s:%d, %s). This is a bug in ClaudeFS; the process "

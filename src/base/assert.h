@@ -7,8 +7,8 @@
 /* Assertions for our own bugs, on in every build (ADR-0006). Bytes from disk, wire or user are
  * never asserted: they are validated in format/ and refused with an error. */
 
-no_return void assert_fail(const char *expression, const char *file, int line,
-                           const char *function);
+[[noreturn]] void assert_fail(const char *expression, const char *file, int line,
+                              const char *function);
 
 #undef assert
 #define assert(expression)                                                                         \

@@ -7,12 +7,12 @@
 enum { CLASS_FIRST_SHIFT = 12, CLASS_COUNT = 12, POOL_BYTES_MAX = 32 << 20, CLASS_NONE = 255 };
 
 /* Free buffers by size class (4 KiB << class). Thread-local: a buffer stays with its reactor. */
-static _Thread_local struct buf *pool[CLASS_COUNT];
-static _Thread_local uint64_t pool_bytes;
+static thread_local struct buf *pool[CLASS_COUNT];
+static thread_local uint64_t pool_bytes;
 
 /* Buffers are cut from the front. A piece stays in the pool of the size class that it was cut for.
  */
-static _Thread_local struct {
+static thread_local struct {
     uint8_t *memory;
     uint64_t bytes;
     uint64_t carved;

@@ -4,28 +4,21 @@
 
 /* Language helpers that every file may use: annotations, sizes, min and max, container_of. */
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
-/* The caller has to look at the result. */
+/* The caller has to look at the result. A cast to void would silence [[nodiscard]]. */
 #define must_check __attribute__((warn_unused_result))
 /* The function may suspend the calling fiber: check shared state again after it returns. A marked
  * function pointer may point to such functions, an unmarked one must not. tools/check-yield checks
  * both. */
 #define may_yield
 #define printf_like(fmt_index, args_index) __attribute__((format(printf, fmt_index, args_index)))
-#define no_return                          __attribute__((noreturn))
 
 /* 1: built with ASan, by gcc or by clang. */
-#if defined(__SANITIZE_ADDRESS__)
-#define WITH_ASAN 1
-#elif defined(__has_feature)
 #if __has_feature(address_sanitizer)
 #define WITH_ASAN 1
-#endif
-#endif
-#ifndef WITH_ASAN
+#else
 #define WITH_ASAN 0
 #endif
 
@@ -45,14 +38,14 @@
 
 #define MIN(a, b)                                                                                  \
     ({                                                                                             \
-        __auto_type min_a_ = (a);                                                                  \
-        __auto_type min_b_ = (b);                                                                  \
+        auto min_a_ = (a);                                                                         \
+        auto min_b_ = (b);                                                                         \
         min_a_ < min_b_ ? min_a_ : min_b_;                                                         \
     })
 #define MAX(a, b)                                                                                  \
     ({                                                                                             \
-        __auto_type max_a_ = (a);                                                                  \
-        __auto_type max_b_ = (b);                                                                  \
+        auto max_a_ = (a);                                                                         \
+        auto max_b_ = (b);                                                                         \
         max_a_ > max_b_ ? max_a_ : max_b_;                                                         \
     })
 
@@ -70,7 +63,7 @@ static inline uint64_t div_up(uint64_t value, uint64_t unit)
     return (value + unit - 1) / unit;
 }
 
-_Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__,
-               "disk and wire structs are little-endian and used in place");
+static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__,
+              "disk and wire structs are little-endian and used in place");
 
 #endif

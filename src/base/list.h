@@ -63,19 +63,19 @@ static inline struct list *list_after(const struct list *node)
 #define list_first(head, type, member)    list_entry((head)->next, type, member)
 #define list_last(head, type, member)     list_entry((head)->prev, type, member)
 #define list_for_each(item, head, member)                                                          \
-    for (item = list_entry((head)->next, __typeof__(*item), member); &item->member != (head);      \
-         item = list_entry(item->member.next, __typeof__(*item), member))
+    for (item = list_entry((head)->next, typeof(*item), member); &item->member != (head);          \
+         item = list_entry(item->member.next, typeof(*item), member))
 /* A walk whose body may yield. The caller must keep the current item in the list meanwhile.
  * tools/check-yield refuses a yield in the body of the other walks. */
 #define list_for_each_held(item, head, member)                                                     \
-    for (item = list_entry((head)->next, __typeof__(*item), member); &item->member != (head);      \
-         item = list_entry(list_after(&item->member), __typeof__(*item), member))
+    for (item = list_entry((head)->next, typeof(*item), member); &item->member != (head);          \
+         item = list_entry(list_after(&item->member), typeof(*item), member))
 
 /* The current item may be removed (and freed) in the body. */
 #define list_for_each_safe(item, after, head, member)                                              \
-    for (item = list_entry((head)->next, __typeof__(*item), member),                               \
-        after = list_entry(item->member.next, __typeof__(*item), member);                          \
+    for (item = list_entry((head)->next, typeof(*item), member),                                   \
+        after = list_entry(item->member.next, typeof(*item), member);                              \
          &item->member != (head);                                                                  \
-         item = after, after = list_entry(item->member.next, __typeof__(*item), member))
+         item = after, after = list_entry(item->member.next, typeof(*item), member))
 
 #endif

@@ -11,9 +11,9 @@ static void sink_stderr(void *context, enum log_level level, const char *line)
     fprintf(stderr, "%s\n", line);
 }
 
-static _Thread_local log_sink_fn sink = sink_stderr;
-static _Thread_local void *sink_context;
-static _Thread_local enum log_level level_max = LOG_INFO;
+static thread_local log_sink_fn sink = sink_stderr;
+static thread_local void *sink_context;
+static thread_local enum log_level level_max = LOG_INFO;
 
 void log_set_sink(log_sink_fn new_sink, void *context)
 {

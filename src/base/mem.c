@@ -34,10 +34,10 @@ struct header {
 };
 
 enum { HEADER_MAGIC = 0x6d656d31 };
-_Static_assert(sizeof(struct header) % 16 == 0, "user bytes keep malloc's alignment");
+static_assert(sizeof(struct header) % 16 == 0, "user bytes keep malloc's alignment");
 
-static _Thread_local struct mem_heap default_heap;
-static _Thread_local struct mem_heap *current;
+static thread_local struct mem_heap default_heap;
+static thread_local struct mem_heap *current;
 
 static struct mem_heap *heap_now(void)
 {
@@ -100,7 +100,7 @@ uint64_t mem_heap_allocs(const struct mem_heap *heap)
     return heap ? heap->allocs : default_heap.allocs;
 }
 
-static no_return void out_of_memory(size_t bytes)
+[[noreturn]] static void out_of_memory(size_t bytes)
 {
     fprintf(stderr,
             "claudefs: cannot allocate %zu bytes: the machine is out of memory. The process stops; "

@@ -11,8 +11,6 @@
  * environment says CFS_PLANT=X. In all other builds PLANT(X) is constant false and leaves no code
  * behind; tools/check-symbols checks that. */
 
-#include <stdbool.h>
-
 enum plant {
 #define X(name, detectors, seeds, what) PLANT_##name,
 #include "base/plant_table.h"

@@ -4,7 +4,6 @@
 
 /* What an fsync has to cover, also after the file was closed (theory in dirty.c). */
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/defs.h"

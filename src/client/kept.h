@@ -111,7 +111,7 @@ struct kept_behind {
     struct kept_run runs[KEPT_RUNS]; /* large ones first */
     /* By run: the request that puts it and the earlier runs of its inode into the file. */
     struct kept_call commits[KEPT_RUNS];
-    _Alignas(4096) uint8_t large[KEPT_LARGE_RUNS][KEPT_LARGE_BYTES];
+    alignas(4096) uint8_t large[KEPT_LARGE_RUNS][KEPT_LARGE_BYTES];
     uint8_t small[KEPT_SMALL_RUNS][KEPT_SMALL_BYTES];
 };
 

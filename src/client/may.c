@@ -22,7 +22,7 @@
 #include "map/rights.h"
 #include "map/site.h"
 
-_Static_assert(R_OK == 4 && W_OK == 2 && X_OK == 1, "as the bits of a mode");
+static_assert(R_OK == 4 && W_OK == 2 && X_OK == 1, "as the bits of a mode");
 
 struct list_room {
     struct acl acl;

@@ -25,7 +25,7 @@
 
 enum { COPY_OBJECTS = 6 };
 /* What says where the objects are comes before all of them. It may happen again. */
-_Static_assert(COPY_OBJECTS + 2 <= KEPT_CALLS, "beside them, what moves small bytes out and GROW");
+static_assert(COPY_OBJECTS + 2 <= KEPT_CALLS, "beside them, what moves small bytes out and GROW");
 #define SHARE_BYTES_MIN (256ull << 10) /* less is copied in the time of one more question */
 
 struct copy {

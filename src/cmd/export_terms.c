@@ -81,7 +81,7 @@ static int refuse(const char *what, const char *fix)
 
 int export_terms_parse(const struct command_line *line, struct map_export *ret_export)
 {
-    _Static_assert(MAP_EXPORT_NETS_MAX == 4, "as this says");
+    static_assert(MAP_EXPORT_NETS_MAX == 4, "as this says");
     static const char clients_fix[] = "write up to 4 networks or addresses, no host names: "
                                       "--clients 10.0.0.0/24,10.0.1.7,fd00::/8; or --clients any";
     const char *clients = command_value(line, "clients"), *sec = command_value(line, "sec");

@@ -63,7 +63,7 @@ static int open_report(const struct site_report *report)
 {
     char text[SITE_REPORT_MAX];
     int ends[2];
-    _Static_assert(SITE_REPORT_MAX <= 4096, "an empty pipe takes it at once");
+    static_assert(SITE_REPORT_MAX <= 4096, "an empty pipe takes it at once");
     if (pipe2(ends, O_CLOEXEC) < 0)
         return -errno;
     int result = write(ends[1], text, site_report_print(report, text)) < 0 ? -errno : ends[0];

@@ -140,7 +140,7 @@ int keeper_servers_fd(const char *text)
 
 /* ---- the daemon's life ----------------------------------------------------------------------- */
 
-static no_return void become_daemon(const struct keeper *keeper)
+[[noreturn]] static void become_daemon(const struct keeper *keeper)
 {
     const struct mount_serve *serve = keeper->serve;
     char fds[FDS_TEXT_BYTES];

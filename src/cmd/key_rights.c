@@ -86,7 +86,7 @@ struct option_parser {
     const char *fix;
 };
 
-_Static_assert(MAP_ID_RANGES_MAX == 8, "as this says");
+static_assert(MAP_ID_RANGES_MAX == 8, "as this says");
 static const struct option_parser parsers[] = {
     {"squash", parse_squash,
      "write none, or root or all and perhaps UID:GID: --squash all:1000:100"},

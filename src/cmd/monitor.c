@@ -165,7 +165,7 @@ struct judged {
     struct mem_heap *heap;
     struct status_view view;
 };
-_Static_assert((int)NODE_PLACE_SEEDS_MAX <= (int)SESSION_SEEDS_MAX, "all seeds fit");
+static_assert((int)NODE_PLACE_SEEDS_MAX <= (int)SESSION_SEEDS_MAX, "all seeds fit");
 
 static may_yield struct judged *judged_new(struct server *server, const struct node_place *place,
                                            bool samples)

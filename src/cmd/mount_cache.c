@@ -156,7 +156,7 @@ static void rescue(int signo, siginfo_t *info, void *context)
 {
     const uint8_t *from = (const uint8_t *)cache.mapped;
     const off_t first = HEAD_BYTES + sizeof cache.mapped->secret;
-    _Static_assert(offsetof(struct client_kept, secret) == 0, "it is copied last");
+    static_assert(offsetof(struct client_kept, secret) == 0, "it is copied last");
     if ((uintptr_t)info->si_addr - (uintptr_t)from >= sizeof *cache.mapped)
         return; /* it comes again, and ends the process */
     for (off_t at = first, end; at < FILE_BYTES; at = end) {

@@ -7,8 +7,8 @@
 #include "cmd/mount_point.h"
 
 enum { KEY_OFFSET = 4096 };
-_Static_assert(PEERS_TEXT_MAX <= 4096 && sizeof(struct keys_held) == 4096,
-               "a kill does not tear a write within one page");
+static_assert(PEERS_TEXT_MAX <= 4096 && sizeof(struct keys_held) == 4096,
+              "a kill does not tear a write within one page");
 
 static void write_key(const struct mount_servers *servers)
 {

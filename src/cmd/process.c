@@ -161,7 +161,7 @@ int process_run(const char *const *argv)
     return WIFEXITED(status) ? WEXITSTATUS(status) : -EINTR;
 }
 
-static no_return void become(const struct process_spawn *spawn)
+[[noreturn]] static void become(const struct process_spawn *spawn)
 {
     if (!spawn->same_group)
         setsid();

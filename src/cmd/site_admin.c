@@ -260,7 +260,7 @@ static bool parse_hook(const char *text, struct map_site_settings *settings)
     return true;
 }
 
-_Static_assert(MAP_ID_RANGES_MAX == 8 && MAP_SITE_HOOK_BYTES == 256, "as these texts say");
+static_assert(MAP_ID_RANGES_MAX == 8 && MAP_SITE_HOOK_BYTES == 256, "as these texts say");
 static const struct setting {
     const char *name;
     bool (*parse)(const char *text, struct map_site_settings *settings);

@@ -8,8 +8,8 @@
 
 static const char prefix[] = "cfsite1";
 static const char digits[] = "0123456789abcdef";
-_Static_assert(sizeof prefix + 4 + 2 * offsetof(struct site_invitation, asker) <= SITE_TOKEN_MAX,
-               "a token has four fields, with two digits for each byte");
+static_assert(sizeof prefix + 4 + 2 * offsetof(struct site_invitation, asker) <= SITE_TOKEN_MAX,
+              "a token has four fields, with two digits for each byte");
 
 static char *put_field(char *text, const void *field, size_t bytes)
 {

@@ -71,7 +71,7 @@ struct tar_header {
     char magic[6], version[2], rest[247];
 };
 enum { TAR_BLOCK = 512 };
-_Static_assert(sizeof(struct tar_header) == TAR_BLOCK, "one block");
+static_assert(sizeof(struct tar_header) == TAR_BLOCK, "one block");
 
 static void write_zeroes(struct bundle *bundle, size_t count)
 {

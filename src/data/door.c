@@ -9,7 +9,7 @@
 #include "map/rights.h"
 #include "map/site.h"
 
-_Static_assert(DATA_OBJECTS_MAX == META_FILE_SIZE_MAX / OBJECT_BYTES, "the same limit");
+static_assert(DATA_OBJECTS_MAX == META_FILE_SIZE_MAX / OBJECT_BYTES, "the same limit");
 
 static const struct map_view *view_of(const struct data_service *service)
 {

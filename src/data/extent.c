@@ -8,20 +8,20 @@
 #include "format/map_format.h"
 #include "pack/bundle.h"
 
-_Static_assert((int)DATA_EXTENT_BLOCKS_MAX == (int)STORE_EXTENT_BLOCKS_MAX,
-               "a row describes one extent");
-_Static_assert((int)DATA_BLOCK_BYTES == (int)STORE_BLOCK_BYTES, "blocks are the store's blocks");
-_Static_assert((int)DATA_VALUE_BYTES_MAX <= (int)STORE_VALUE_MAX, "rows fit");
-_Static_assert((int)DATA_TABLE_EXTENT < (int)STORE_TABLE_RESERVED,
-               "not one of the store's own tables");
+static_assert((int)DATA_EXTENT_BLOCKS_MAX == (int)STORE_EXTENT_BLOCKS_MAX,
+              "a row describes one extent");
+static_assert((int)DATA_BLOCK_BYTES == (int)STORE_BLOCK_BYTES, "blocks are the store's blocks");
+static_assert((int)DATA_VALUE_BYTES_MAX <= (int)STORE_VALUE_MAX, "rows fit");
+static_assert((int)DATA_TABLE_EXTENT < (int)STORE_TABLE_RESERVED,
+              "not one of the store's own tables");
 
 enum { KEY_TABLE_AT = 4, KEY_VOLUME_AT = 5, KEY_INO_AT = 9, KEY_INDEX_AT = 17, KEY_LAST_AT = 21 };
 enum { KEY_SESSION_AT = 9, KEY_SLOT_AT = 17 }; /* of a request */
 enum { KEY_NUMBER_AT = 9 };                    /* of a snapshot, or a pack */
 enum { PLACE_ENDED_AT = 10, PLACE_INDEX_AT = 42 };
-_Static_assert(DATA_OBJECT_BLOCKS == 1 << PLACE_ENDED_AT &&
-                   DATA_OBJECTS_MAX == 1 << (64 - PLACE_INDEX_AT),
-               "a place names any block of a file");
+static_assert(DATA_OBJECT_BLOCKS == 1 << PLACE_ENDED_AT &&
+                  DATA_OBJECTS_MAX == 1 << (64 - PLACE_INDEX_AT),
+              "a place names any block of a file");
 
 struct data_key data_key_make(uint32_t group, struct file_id file, uint64_t last)
 {

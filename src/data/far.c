@@ -63,7 +63,7 @@
 /* So wide that flushes of many groups are one of the device. */
 static const struct gather_width far_width = {"data-far", 32};
 
-_Static_assert((int)HOLD_HASH_BYTES == (int)KEY_PRINT_BYTES, "key_hash makes them");
+static_assert((int)HOLD_HASH_BYTES == (int)KEY_PRINT_BYTES, "key_hash makes them");
 
 /* A far pack in the making. */
 struct far {

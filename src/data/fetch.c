@@ -33,7 +33,7 @@
 #define ROOM_BYTES_MAX (128 * MIB)
 enum { MEMORY_SHARE = 8, FIBER_BYTES = 32 << 10 /* what a fetch takes beside its data */ };
 
-_Static_assert(2 * WAIT_NS < MAP_ASK_TRY_NS, "the answer comes while the mount listens");
+static_assert(2 * WAIT_NS < MAP_ASK_TRY_NS, "the answer comes while the mount listens");
 
 /* Its fiber frees it. */
 struct fetch {

@@ -26,7 +26,7 @@
 #define RETRY_PAUSE_NS   (20 * NS_PER_MS)
 enum { REPAIR_ATTEMPTS = 10, NAME_BYTES = 256 };
 
-_Static_assert(DATA_EXTENT_BLOCKS_MAX == 64, "one bit of a u64 for each block of a row");
+static_assert(DATA_EXTENT_BLOCKS_MAX == 64, "one bit of a u64 for each block of a row");
 
 /* One row being repaired. */
 struct repair {

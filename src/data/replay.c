@@ -59,7 +59,7 @@
 #include "base/plant.h"
 
 #define DATA_REPLAY_TTL_NS (3600 * NS_PER_S)
-_Static_assert(DATA_REPLAY_TTL_NS > MAP_ASK_MEMORY_NS + MAP_ASK_TRY_NS, "clients rely on it");
+static_assert(DATA_REPLAY_TTL_NS > MAP_ASK_MEMORY_NS + MAP_ASK_TRY_NS, "clients rely on it");
 enum { SILENT_MAX = 64 };
 
 /* A session that has rows in a group, and has changed none of them for a while. */

@@ -55,9 +55,9 @@ enum {
     PIECES_MAX = DATA_OBJECT_BLOCKS / PIECE_BLOCKS,
 };
 
-_Static_assert(DATA_STREAM_FARS *DATA_EXTENT_BLOCKS_MAX == PIECE_BLOCKS &&
-                   DATA_EXTENT_BLOCKS_MAX * DATA_BLOCK_BYTES == PACK_FRAME_MAX,
-               "a far pack is a frame of PACK_RAW");
+static_assert(DATA_STREAM_FARS * DATA_EXTENT_BLOCKS_MAX == PIECE_BLOCKS &&
+                  DATA_EXTENT_BLOCKS_MAX * DATA_BLOCK_BYTES == PACK_FRAME_MAX,
+              "a far pack is a frame of PACK_RAW");
 
 enum stream_state { STREAM_OPEN, STREAM_MAKING, STREAM_MADE, STREAM_FAILED };
 

@@ -4,7 +4,6 @@
 
 /* The next packs for one job of the tier (theory in tier_queue.c). All zeroes: an empty queue. */
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum { TIER_QUEUE_MAX = 256 };

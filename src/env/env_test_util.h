@@ -21,7 +21,7 @@ enum { TEST_ROW_BYTES = 256 };
 static inline const uint8_t *test_pattern_row(uint32_t at, uint64_t seed)
 {
     enum { INVERSE = 223 }; /* of 31, modulo 256 */
-    static _Thread_local uint8_t ramp[2 * TEST_ROW_BYTES];
+    static thread_local uint8_t ramp[2 * TEST_ROW_BYTES];
     if (ramp[1] == 0) {
         for (uint32_t i = 0; i < sizeof ramp; i++)
             ramp[i] = (uint8_t)(i * 31);

@@ -45,7 +45,7 @@ static int name_choose(void **state)
 }
 
 /* It says one byte when it has opened its port, and one when the trap is set. */
-static no_return void client(int says)
+[[noreturn]] static void client(int says)
 {
     struct fabric_port port;
     port_prepare(&port, false);

@@ -60,7 +60,7 @@ static void *stack_bottom(const struct fiber *fiber)
     return (char *)fiber->mapping + GUARD_BYTES;
 }
 
-static __attribute__((unused)) size_t stack_bytes(const struct fiber *fiber)
+[[maybe_unused]] static size_t stack_bytes(const struct fiber *fiber)
 {
     return (size_t)((const char *)fiber - (const char *)stack_bottom(fiber));
 }

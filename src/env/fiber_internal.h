@@ -11,7 +11,7 @@ struct fiber_context {
     void *stack_pointer;
     void *resume_address;
 };
-_Static_assert(sizeof(struct fiber_context) == 16, "layout used by fiber_switch.S");
+static_assert(sizeof(struct fiber_context) == 16, "layout used by fiber_switch.S");
 
 /* A fiber lives at the top of its own stack mapping, so a fiber that is dropped by a simulated
  * crash leaves nothing else behind. */

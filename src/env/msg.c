@@ -14,7 +14,7 @@
 struct msg *msg_new(uint32_t body_bytes)
 {
     struct msg *msg = mem_alloc(sizeof *msg + sizeof(struct wire_header) + body_bytes);
-    _Static_assert(sizeof *msg % 8 == 0, "the header behind it is aligned");
+    static_assert(sizeof *msg % 8 == 0, "the header behind it is aligned");
     list_init(&msg->link);
     msg->header = (struct wire_header *)(void *)(msg + 1);
     msg->body = (uint8_t *)(msg->header + 1);

@@ -30,7 +30,7 @@ enum {
 };
 #define TURN_NS_MAX (5 * NS_PER_MS)
 
-static _Thread_local struct reactor *current;
+static thread_local struct reactor *current;
 
 struct reactor *reactor_current(void)
 {

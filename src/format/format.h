@@ -9,9 +9,9 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define FORMAT_SIZE(type, bytes) _Static_assert(sizeof(type) == (bytes), #type " has a fixed size")
+#define FORMAT_SIZE(type, bytes) static_assert(sizeof(type) == (bytes), #type " has a fixed size")
 #define FORMAT_OFFSET(type, field, bytes)                                                          \
-    _Static_assert(offsetof(type, field) == (bytes), #type "." #field " has a fixed place")
+    static_assert(offsetof(type, field) == (bytes), #type "." #field " has a fixed place")
 
 struct format_uuid {
     uint8_t bytes[16];

@@ -2,8 +2,6 @@
 #ifndef CFS_FORMAT_LOG_POSITION_H
 #define CFS_FORMAT_LOG_POSITION_H
 
-#include <stdbool.h>
-
 #include "format/format.h"
 
 /* A record of a group's log: its number, and the epoch in which it was made. Epochs never fall

@@ -94,9 +94,9 @@ enum {
     MAP_COMMAND_MOVES_MAX = 208,
     MAP_COMMAND_FENCES_MAX = 512,
 };
-_Static_assert(sizeof(struct map_command) + sizeof(struct map_header) +
-                       MAP_COMMAND_INIT_NODES_MAX * sizeof(struct map_node) <=
-                   MAP_COMMAND_BYTES_MAX,
-               "the first map fits into a command");
+static_assert(sizeof(struct map_command) + sizeof(struct map_header) +
+                      MAP_COMMAND_INIT_NODES_MAX * sizeof(struct map_node) <=
+                  MAP_COMMAND_BYTES_MAX,
+              "the first map fits into a command");
 
 #endif

@@ -12,8 +12,8 @@
 
 enum { VERSION = 2, HEAD_BYTES = 4 };
 enum tag { USER_OBJ = 1, USER = 2, GROUP_OBJ = 4, GROUP = 8, MASK = 16, OTHER = 32 };
-_Static_assert(sizeof(struct acl_entry) == 8, "as Linux has it");
-_Static_assert(HEAD_BYTES + ACL_ENTRIES_MAX * 8 <= META_ACL_MAX, "the room of acl_encode");
+static_assert(sizeof(struct acl_entry) == 8, "as Linux has it");
+static_assert(HEAD_BYTES + ACL_ENTRIES_MAX * 8 <= META_ACL_MAX, "the room of acl_encode");
 
 enum map_id_kind acl_names(const struct acl_entry *entry)
 {

@@ -22,10 +22,10 @@
 #include "format/wire_net.h"
 
 #define X(NAME, name, number, mode)                                                                \
-    _Static_assert(sizeof(struct wire_##name##_req) <= WIRE_FIXED_MAX &&                           \
-                       sizeof(struct wire_##name##_rep) <= WIRE_FIXED_MAX &&                       \
-                       (number) <= RPC_TYPE_MAX,                                                   \
-                   #name " fits the limits of a message");
+    static_assert(sizeof(struct wire_##name##_req) <= WIRE_FIXED_MAX &&                            \
+                      sizeof(struct wire_##name##_rep) <= WIRE_FIXED_MAX &&                        \
+                      (number) <= RPC_TYPE_MAX,                                                    \
+                  #name " fits the limits of a message");
 #include "format/rpc_table.h"
 #undef X
 

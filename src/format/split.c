@@ -8,7 +8,7 @@
 
 uint32_t split_range(uint64_t offset, uint32_t bytes, struct split_piece pieces[SPLIT_PIECES_MAX])
 {
-    _Static_assert(OBJECT_BYTES % DATA_IO_MAX == 0, "a piece never crosses an object");
+    static_assert(OBJECT_BYTES % DATA_IO_MAX == 0, "a piece never crosses an object");
     uint64_t end = offset + bytes;
     uint32_t count = 0;
     while (offset < end) {

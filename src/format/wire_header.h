@@ -2,8 +2,6 @@
 #ifndef CFS_FORMAT_WIRE_HEADER_H
 #define CFS_FORMAT_WIRE_HEADER_H
 
-#include <stdbool.h>
-
 #include "format/format.h"
 #include "format/level.h"
 

@@ -76,7 +76,7 @@ static struct {
     size_t stack_bytes; /* of our threads; constant */
 } process = {.lock = PTHREAD_MUTEX_INITIALIZER, .all = {&process.all, &process.all}};
 
-static _Thread_local bool is_reactor;
+static thread_local bool is_reactor;
 
 bool lib_is_reactor(void)
 {

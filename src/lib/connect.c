@@ -24,13 +24,13 @@
 /* Programs that were built with the first release give this size. */
 enum { OPTIONS_BYTES_MIN = 80, OPTIONS_BYTES_MAX = 4096, CONNECT_TIMEOUT_MS = 10000 };
 enum { STALE_MS = 1000, FLAGS = CFS_AS_USER | CFS_NOATIME | CFS_NOTIMES | CFS_STALE };
-_Static_assert(offsetof(struct cfs_options, log_context) + sizeof(void *) == OPTIONS_BYTES_MIN,
-               "the ABI");
-_Static_assert(sizeof(struct cfs_stat) == 160 && sizeof(struct cfs_statfs) == 64, "the ABI");
-_Static_assert(sizeof(struct cfs_dirent) == 424 && sizeof(struct cfs_lock) == 24, "the ABI");
-_Static_assert(sizeof(struct cfs_request) == 80 && sizeof(struct cfs_completion) == 32, "the ABI");
+static_assert(offsetof(struct cfs_options, log_context) + sizeof(void *) == OPTIONS_BYTES_MIN,
+              "the ABI");
+static_assert(sizeof(struct cfs_stat) == 160 && sizeof(struct cfs_statfs) == 64, "the ABI");
+static_assert(sizeof(struct cfs_dirent) == 424 && sizeof(struct cfs_lock) == 24, "the ABI");
+static_assert(sizeof(struct cfs_request) == 80 && sizeof(struct cfs_completion) == 32, "the ABI");
 
-static _Thread_local char last_why[LIB_WHY_BYTES];
+static thread_local char last_why[LIB_WHY_BYTES];
 
 const char *cfs_version(void)
 {

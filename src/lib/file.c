@@ -10,6 +10,7 @@
 #include <fcntl.h>
 #include <limits.h>
 #include <stdatomic.h>
+#include <stdckdint.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -161,14 +162,14 @@ static may_yield int64_t seek(struct cfs *fs, struct lib_file *file, int64_t off
     uint64_t found;
     int64_t from = whence == SEEK_CUR ? (int64_t)file->position : 0, to;
     if (whence == SEEK_SET || whence == SEEK_CUR)
-        return __builtin_add_overflow(from, offset, &to) || to < 0 ? -EINVAL : to;
+        return ckd_add(&to, from, offset) || to < 0 ? -EINVAL : to;
     if (file->is_dir || (whence != SEEK_END && whence != SEEK_DATA && whence != SEEK_HOLE))
         return -EINVAL;
     if (whence == SEEK_END) {
         int result = client_getattr(fs->client, &fs->cred, client_file_ino(file->file), &attr);
         if (result < 0)
             return result;
-        return __builtin_add_overflow((int64_t)attr.size, offset, &to) || to < 0 ? -EINVAL : to;
+        return ckd_add(&to, (int64_t)attr.size, offset) || to < 0 ? -EINVAL : to;
     }
     if (offset < 0)
         return -ENXIO;

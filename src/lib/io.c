@@ -5,13 +5,14 @@
 
 #include <fcntl.h>
 #include <limits.h>
+#include <stdckdint.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/mem.h"
 #include "lib/lanes.h"
 
-_Static_assert(CFS_IO_MAX <= CLIENT_IO_MAX, "a part is one call of the client");
+static_assert(CFS_IO_MAX <= CLIENT_IO_MAX, "a part is one call of the client");
 
 /* ---- reactor --------------------------------------------------------------------------------- */
 
@@ -225,7 +226,7 @@ static int64_t parts_measure(const struct iovec *parts, int count)
         return -EINVAL;
     for (int i = 0; i < count; i++) {
         if ((parts[i].iov_len > 0 && !parts[i].iov_base) ||
-            __builtin_add_overflow(total, parts[i].iov_len, &total))
+            ckd_add(&total, total, parts[i].iov_len))
             return -EINVAL;
     }
     return total;

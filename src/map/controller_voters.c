@@ -28,7 +28,7 @@
  *     So a drain that cannot end leaves the map as safe as the groups are. */
 
 enum { VOTERS_MANY = 5, LAG_ENTRIES_MAX = 16, MANY_NODES = 7 };
-_Static_assert(2 * MAP_COPIES_MAX - 1 <= RAFT_VOTERS_MAX, "the map survives what groups do");
+static_assert(2 * MAP_COPIES_MAX - 1 <= RAFT_VOTERS_MAX, "the map survives what groups do");
 
 struct voters {
     uint32_t count;

@@ -195,7 +195,7 @@ static int apply_rows(struct map_draft *draft, const struct map_command *command
 {
     struct map_command_elect elects[MAP_COMMAND_ELECTS_MAX];
     struct map_command_move moves[MAP_COMMAND_MOVES_MAX];
-    _Static_assert(MAP_COMMAND_ELECTS_MAX == MAP_COMMAND_MOVES_MAX, "one bound for both");
+    static_assert(MAP_COMMAND_ELECTS_MAX == MAP_COMMAND_MOVES_MAX, "one bound for both");
     if (command->count > MAP_COMMAND_MOVES_MAX)
         return -EINVAL;
     if (command->type == MAP_COMMAND_MOVE)

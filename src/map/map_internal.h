@@ -31,10 +31,10 @@ bool map_lease_valid_at(const struct map_lease *lease, uint64_t now_ns);
 #define MAP_ASK_BACKOFF_MAX_NS (50 * NS_PER_MS)
 
 /* For bsearch: the rows of a map begin with their number, and are in its order. */
-_Static_assert(offsetof(struct map_node, id) == 0 && offsetof(struct map_group, id) == 0 &&
-                   offsetof(struct map_volume, id) == 0 && offsetof(struct map_key, number) == 0 &&
-                   offsetof(struct map_fence, session) == 0,
-               "map_by_id and map_by_number find it there");
+static_assert(offsetof(struct map_node, id) == 0 && offsetof(struct map_group, id) == 0 &&
+                  offsetof(struct map_volume, id) == 0 && offsetof(struct map_key, number) == 0 &&
+                  offsetof(struct map_fence, session) == 0,
+              "map_by_id and map_by_number find it there");
 static inline int map_by_id(const void *id, const void *row)
 {
     uint32_t one = *(const uint32_t *)id, other = *(const uint32_t *)row;

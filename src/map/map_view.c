@@ -63,16 +63,16 @@ void map_draft_new(struct map_draft *draft, struct map_size size)
     assert(size.nodes <= MAP_NODES_MAX && size.groups <= MAP_GROUPS_MAX);
     assert(size.volumes <= MAP_VOLUMES_MAX && size.keys <= MAP_KEYS_MAX &&
            size.fences <= MAP_FENCES_MAX && size.buckets <= MAP_BUCKETS_MAX);
-    _Static_assert(sizeof(struct map_header) + MAP_NODES_MAX * sizeof(struct map_node) +
-                           MAP_GROUPS_MAX * sizeof(struct map_group) +
-                           MAP_META_SLOTS * sizeof(uint32_t) + sizeof(struct map_site) +
-                           MAP_VOLUMES_MAX * sizeof(struct map_volume) +
-                           MAP_KEYS_MAX * sizeof(struct map_key) +
-                           MAP_BUCKETS_MAX * sizeof(struct map_bucket) +
-                           MAP_FENCES_MAX * sizeof(struct map_fence) <=
-                       WIRE_PAYLOAD_MAX,
-                   "the largest map is one message");
-    _Static_assert(sizeof(struct map_view) % 8 == 0, "the map behind the view is aligned");
+    static_assert(sizeof(struct map_header) + MAP_NODES_MAX * sizeof(struct map_node) +
+                          MAP_GROUPS_MAX * sizeof(struct map_group) +
+                          MAP_META_SLOTS * sizeof(uint32_t) + sizeof(struct map_site) +
+                          MAP_VOLUMES_MAX * sizeof(struct map_volume) +
+                          MAP_KEYS_MAX * sizeof(struct map_key) +
+                          MAP_BUCKETS_MAX * sizeof(struct map_bucket) +
+                          MAP_FENCES_MAX * sizeof(struct map_fence) <=
+                      WIRE_PAYLOAD_MAX,
+                  "the largest map is one message");
+    static_assert(sizeof(struct map_view) % 8 == 0, "the map behind the view is aligned");
     struct map_view *view = mem_zalloc(sizeof *view + map_bytes(size));
     lay_out(draft, view, size);
     draft->header->magic = MAP_MAGIC;

@@ -18,10 +18,10 @@
 #include "map/bucket.h"
 #include "map/server_internal.h"
 
-_Static_assert(sizeof((struct map_bucket *)0)->sealed ==
-                       sizeof(struct map_bucket_secrets) + SEAL_TAG_BYTES &&
-                   (int)MAP_BLOB_KEY_BYTES == (int)SEAL_KEY_BYTES,
-               "the format has room for what env/seal.h makes");
+static_assert(sizeof((struct map_bucket *)0)->sealed ==
+                      sizeof(struct map_bucket_secrets) + SEAL_TAG_BYTES &&
+                  (int)MAP_BLOB_KEY_BYTES == (int)SEAL_KEY_BYTES,
+              "the format has room for what env/seal.h makes");
 
 /* The key depends on the place, so the secrets fit no other endpoint. */
 static struct seal_key row_key(const struct map_bucket *bucket, const char *authority)

@@ -22,9 +22,9 @@ struct fence_batch {
         uint64_t sessions[MAP_COMMAND_FENCES_MAX];
     } entry;
 };
-_Static_assert(sizeof(struct map_command) + MAP_COMMAND_FENCES_MAX * sizeof(uint64_t) <=
-                   MAP_COMMAND_BYTES_MAX,
-               "one entry of the log");
+static_assert(sizeof(struct map_command) + MAP_COMMAND_FENCES_MAX * sizeof(uint64_t) <=
+                  MAP_COMMAND_BYTES_MAX,
+              "one entry of the log");
 
 static struct fence_batch *batch_join(struct map_server *server, uint64_t session)
 {

@@ -6,8 +6,8 @@
 #include "map/server_internal.h"
 #include "map/site.h"
 
-_Static_assert(sizeof((struct map_site *)0)->sealed == KEY_TEXT_MAX + SEAL_TAG_BYTES,
-               "the format has room for what env/seal.h makes");
+static_assert(sizeof((struct map_site *)0)->sealed == KEY_TEXT_MAX + SEAL_TAG_BYTES,
+              "the format has room for what env/seal.h makes");
 
 static struct seal_key row_key(const char *authority)
 {

@@ -141,7 +141,7 @@ static void put_log(struct map_server *server, struct store_batch *batch)
     const struct raft_update *update = server->update;
     struct row_key key;
     uint8_t value[sizeof(struct wire_raft_entry) + RAFT_ENTRY_BYTES_MAX];
-    _Static_assert(sizeof value <= STORE_VALUE_MAX, "an entry is one value");
+    static_assert(sizeof value <= STORE_VALUE_MAX, "an entry is one value");
     for (uint64_t i = update->log_first; i <= update->log_last; i++) {
         struct raft_entry entry;
         raft_entry(server->raft, i, &entry);

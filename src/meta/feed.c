@@ -75,7 +75,7 @@ static int take_row(struct feed_rows *rows, struct slice key, struct slice value
         rows->cold_starts = mark.flags;
     else if (!PLANT(SITE_STAMP_BACK) || ledger->marks[kind - FEED_ROW_MARK] == 0)
         ledger->marks[kind - FEED_ROW_MARK] = mark.stamp;
-    if (kind == FEED_ROW_MARK + FEED_TIMES)
+    if (kind == FEED_ROW_MARK + (int)FEED_TIMES)
         ledger->flags = mark.flags;
     return 0;
 }

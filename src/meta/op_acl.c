@@ -17,7 +17,7 @@
 #include "format/posix_acl.h"
 #include "meta/shard.h"
 
-_Static_assert((int)META_ACL_MAX <= (int)META_XATTR_PIECE, "a list is one row");
+static_assert((int)META_ACL_MAX <= (int)META_XATTR_PIECE, "a list is one row");
 
 enum which { ACCESS, FOR_NEW };
 /* Of a list FOR_NEW. A new directory gets it twice, and perhaps a label, and what a transaction

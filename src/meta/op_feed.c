@@ -388,7 +388,7 @@ static may_yield int sum_row(struct meta_op *op, void *context, struct slice key
     }
     memcpy(&mark, value.data, sizeof mark);
     if (!key_feed_link_parts(key, &id) || !id.receipt)
-        sum_mark(summing, mark.stamp, mark.volume, kind == FEED_ROW_MARK + FEED_DATA);
+        sum_mark(summing, mark.stamp, mark.volume, kind == FEED_ROW_MARK + (int)FEED_DATA);
     return 0;
 }
 

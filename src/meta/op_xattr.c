@@ -19,11 +19,11 @@ enum {
     ROW_BYTES = sizeof(struct disk_change) + META_KEY_MAX,
     INODE_ROWS_BYTES = 1024, /* what else such a record has */
 };
-_Static_assert(INODE_ROWS_BYTES + META_XATTR_ROWS_MAX * ROW_BYTES <= GROUP_PAYLOAD_MAX,
-               "one record deletes all of an inode");
-_Static_assert(INODE_ROWS_BYTES + META_XATTR_PIECES_MAX * (ROW_BYTES + META_XATTR_PIECE) <=
-                   GROUP_PAYLOAD_MAX,
-               "one record has the largest value");
+static_assert(INODE_ROWS_BYTES + META_XATTR_ROWS_MAX * ROW_BYTES <= GROUP_PAYLOAD_MAX,
+              "one record deletes all of an inode");
+static_assert(INODE_ROWS_BYTES + META_XATTR_PIECES_MAX * (ROW_BYTES + META_XATTR_PIECE) <=
+                  GROUP_PAYLOAD_MAX,
+              "one record has the largest value");
 
 static bool begins(struct slice name, const char *prefix)
 {

@@ -40,10 +40,10 @@
 enum { KEEP_BYTES = 24 << 10, SWEEP_ROWS = 256, SWEEP_BYTES = 4 << 10 };
 enum { LIST_ROWS = 4 * PAST_NAMES }; /* present names that one page looks at */
 /* The last inode of a record may bring the names of all its extended attributes. */
-_Static_assert(SWEEP_BYTES + 1024 +
-                       META_XATTR_ROWS_MAX * (sizeof(struct disk_change) + META_KEY_MAX) <=
-                   GROUP_PAYLOAD_MAX,
-               "a record has room for them");
+static_assert(SWEEP_BYTES + 1024 +
+                      META_XATTR_ROWS_MAX * (sizeof(struct disk_change) + META_KEY_MAX) <=
+                  GROUP_PAYLOAD_MAX,
+              "a record has room for them");
 
 /* The first version that has ended with the snapshot or later: into value, exactly bytes. Returns
  * the last snapshot that sees it; 0: there is none. */

@@ -62,7 +62,7 @@ static bool take_reply(struct peer_call *call)
         return good && status.outcome <= TXN_RUNNING;
     }
     struct wire_txn_prepare_rep done; /* of FINISH, too */
-    _Static_assert(sizeof done == sizeof(struct wire_txn_finish_rep), "the same fields");
+    static_assert(sizeof done == sizeof(struct wire_txn_finish_rep), "the same fields");
     bool good = rpc_reply_body(rpc, &done, sizeof done, NULL);
     call->order_epoch = good ? done.order_epoch : 0;
     return good;

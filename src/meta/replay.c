@@ -39,7 +39,7 @@ struct meta_caller {
 };
 
 enum { PURGE_ROWS_MAX = 256 }; /* in one record */
-_Static_assert(META_REPLAY_TTL_NS > MAP_ASK_MEMORY_NS + MAP_ASK_TRY_NS, "clients rely on it");
+static_assert(META_REPLAY_TTL_NS > MAP_ASK_MEMORY_NS + MAP_ASK_TRY_NS, "clients rely on it");
 
 static struct meta_caller *caller_take(struct meta_group *mg, uint64_t session, uint64_t now_ns)
 {

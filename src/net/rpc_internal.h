@@ -175,7 +175,7 @@ struct rpc {
     struct list traces; /* rpc_trace.c */
     uint32_t trace_count;
     /* A message head being encoded; never held over a yield. */
-    _Alignas(struct wire_header) uint8_t scratch[RPC_HEAD_MAX];
+    alignas(struct wire_header) uint8_t scratch[RPC_HEAD_MAX];
 };
 
 /* Encode header, fixed body and tails into rpc->scratch; header's lengths and crc are set here.

@@ -18,7 +18,7 @@ struct watch {
     uint16_t slots[SLOTS]; /* open addressing: index of a row + 1; 0: free */
     struct wire_top_row rows[TOP_ROWS_MAX];
 };
-_Static_assert(sizeof((struct watch *)0)->rows + WIRE_FIXED_MAX <= WIRE_BODY_MAX, "the reply fits");
+static_assert(sizeof((struct watch *)0)->rows + WIRE_FIXED_MAX <= WIRE_BODY_MAX, "the reply fits");
 
 static const bool names_user[RPC_TYPE_MAX + 1] = {
 #define META_VERB(NAME, name, number, does, flags) [number] = true,

@@ -16,7 +16,7 @@
 #include "store/store.h"
 
 enum { NODE_KEYS_MAX = 2 * KEY_TEXT_MAX };
-_Static_assert((int)NODE_KEYS_MAX <= (int)STORE_VALUE_MAX, "both keys fit into a row");
+static_assert((int)NODE_KEYS_MAX <= (int)STORE_VALUE_MAX, "both keys fit into a row");
 
 /* audit.c */
 enum { AUDIT_BUDGETS = 64 };

@@ -17,7 +17,7 @@ struct status_tail {
     struct wire_status_client clients[STATUS_CLIENTS_MAX];
 };
 enum { STATUS_TAIL_MAX = sizeof(struct status_tail) + METRIC_SAMPLES_BYTES_MAX };
-_Static_assert(STATUS_TAIL_MAX + WIRE_FIXED_MAX <= WIRE_BODY_MAX, "the reply fits a message");
+static_assert(STATUS_TAIL_MAX + WIRE_FIXED_MAX <= WIRE_BODY_MAX, "the reply fits a message");
 
 static void status_numbers(struct node *node, struct wire_status_rep *reply)
 {

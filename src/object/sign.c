@@ -31,7 +31,7 @@ static void hash_end(SHA256_CTX *context, char text[SIGN_HASH_TEXT])
 static SHA256_CTX context_of(const struct object_body *body)
 {
     SHA256_CTX context;
-    _Static_assert(sizeof context == sizeof body->state, "the state is a context");
+    static_assert(sizeof context == sizeof body->state, "the state is a context");
     memcpy(&context, body->state, sizeof context);
     if (body->bytes == 0)
         SHA256_Init(&context);

@@ -157,7 +157,7 @@ may_yield int object_list(struct object_client *client, const char *prefix,
         end = sign_encode(page->token, false, stpcpy(end, "continuation-token="));
         *end++ = '&';
     }
-    _Static_assert(OBJECT_PAGE_ENTRIES == 1000, "as in the query");
+    static_assert(OBJECT_PAGE_ENTRIES == 1000, "as in the query");
     (void)sign_encode(
         prefix, false,
         stpcpy(end, "delimiter=%2F&encoding-type=url&list-type=2&max-keys=1000&prefix="));

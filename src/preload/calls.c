@@ -30,13 +30,13 @@
 
 /* Our functions have names of their own, since headers rename and wrap those of the C library. */
 #define EXPORT(name, function)                                                                     \
-    extern __typeof__(function) export_##name __asm__(#name)                                       \
+    extern typeof(function) export_##name __asm__(#name)                                           \
         __attribute__((alias(#function), visibility("default")))
 
 /* ---- reads and writes ------------------------------------------------------------------------ */
 
 typedef ssize_t (*io_fn)(int fd, void *data, size_t bytes, off_t offset);
-_Noreturn void __chk_fail(void);
+[[noreturn]] void __chk_fail(void);
 static void *_Atomic next_read, *_Atomic next_pread64, *_Atomic next_write, *_Atomic next_pwrite64;
 #define NEXT_IO(name) ((io_fn)preload_next(&next_##name, #name))
 

@@ -36,7 +36,7 @@ struct preload {
 };
 extern struct preload preload;
 /* This thread has a file. Whoever else sees that is its signal handler. */
-extern _Thread_local volatile bool preload_in_call __attribute__((tls_model("initial-exec")));
+extern thread_local volatile bool preload_in_call __attribute__((tls_model("initial-exec")));
 
 static inline void preload_count(enum preload_count what)
 {
@@ -69,8 +69,8 @@ struct file {
     bool may_write;
     bool is_direct;
     /* Guesses. Threads may overwrite each other's. */
-    _Alignas(64) atomic_ulong next; /* where the last miss ended, */
-    atomic_ulong top;               /* and the highest one */
+    alignas(64) atomic_ulong next; /* where the last miss ended, */
+    atomic_ulong top;              /* and the highest one */
     atomic_uint ahead;
     atomic_uint misses;
     atomic_uint pauses[2];   /* so many reads and writes go to the kernel, */

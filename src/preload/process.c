@@ -14,7 +14,7 @@
 #include "preload/preload.h"
 
 struct preload preload;
-_Thread_local volatile bool preload_in_call;
+thread_local volatile bool preload_in_call;
 
 uint64_t preload_now_ns(void)
 {

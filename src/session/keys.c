@@ -62,11 +62,11 @@ const char *keys_nfs_folder(void)
     return geteuid() == 0 ? KEYS_NFS_MACHINE : own_folder("nfs");
 }
 
-static _Thread_local const char *unused; /* why not; NULL: nothing was left aside */
-static _Thread_local const char *chosen;
-static _Thread_local bool any_due; /* of the keys in use */
-static _Thread_local struct keys_held *holder;
-static _Thread_local struct found *unsettled; /* from keys_use to keys_settle */
+static thread_local const char *unused; /* why not; NULL: nothing was left aside */
+static thread_local const char *chosen;
+static thread_local bool any_due; /* of the keys in use */
+static thread_local struct keys_held *holder;
+static thread_local struct found *unsettled; /* from keys_use to keys_settle */
 
 struct found {
     char texts[KEYS_MAX][KEY_TEXT_MAX];

@@ -194,7 +194,7 @@ static void test_short_lives(void **state)
 /* The cache has a freed node with the block and the checksum that the next root will get. */
 static void same_checksum(void *arg)
 {
-    static _Alignas(8) uint8_t old[DISK_TREE_NODE_BYTES], next[DISK_TREE_NODE_BYTES];
+    static alignas(8) uint8_t old[DISK_TREE_NODE_BYTES], next[DISK_TREE_NODE_BYTES];
     struct world *world = arg;
     struct cache_node *node;
     world_format(world);

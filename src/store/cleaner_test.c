@@ -150,7 +150,7 @@ static void body(void *arg)
     uint64_t stamp = test->stamp;
     write_all(test, test->objects);
     store_health(world->store, &after);
-    double written = (double)(test->stamp - stamp) * OBJECT_BYTES;
+    double written = (double)(test->stamp - stamp) * (double)OBJECT_BYTES;
     double moved = (double)(after.cleaned_bytes - before.cleaned_bytes);
     printf("%u objects, %.2f moved for each written, the longest write %.0f ms\n", test->objects,
            moved / written, (double)test->longest_ns / 1e6);

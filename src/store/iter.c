@@ -37,7 +37,7 @@ struct store_iter {
     uint8_t leaf_key[NODE_KEY_MAX];
     uint8_t value[DISK_TREE_NODE_BYTES / 4];
 };
-_Static_assert((int)STORE_KEY_MAX == (int)NODE_KEY_MAX, "keys of the tree are keys of the store");
+static_assert((int)STORE_KEY_MAX == (int)NODE_KEY_MAX, "keys of the tree are keys of the store");
 
 struct store_iter *store_iter_new(struct store *store)
 {

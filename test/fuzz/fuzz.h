@@ -51,7 +51,7 @@ extern const struct fuzz_target fuzz_targets[];
 const struct fuzz_target *fuzz_find(const char *name); /* or NULL */
 
 /* The linker puts __wrap_name in the place of `name` (meson.build). */
-#define INSTEAD_OF(name) __typeof__(name) __real_##name, __wrap_##name
+#define INSTEAD_OF(name) typeof(name) __real_##name, __wrap_##name
 
 /* Once per process, before anything else. */
 void fuzz_init(void);

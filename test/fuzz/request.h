@@ -15,7 +15,7 @@ enum {
     SHOT_PAUSE,        /* once in an input */
     SHOT_PLAIN_KEY,    /* as the first one: the mount's key translates no users */
 };
-_Static_assert((int)SHOT_INVITE > (int)RPC_TYPE_MAX, "no RPC has these numbers");
+static_assert((int)SHOT_INVITE > (int)RPC_TYPE_MAX, "no RPC has these numbers");
 
 struct shot {
     uint8_t type;

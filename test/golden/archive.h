@@ -4,7 +4,6 @@
 
 /* A file of numbered pieces of bytes, compressed by zstd. Its form must never change. */
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

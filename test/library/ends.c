@@ -112,7 +112,7 @@ static void exit_from_handler(void)
 }
 
 /* The library's own calls of eventfd come here. */
-static _Thread_local bool stalls;
+static thread_local bool stalls;
 static sem_t stalled, goes_on;
 
 __attribute__((visibility("default"))) int eventfd(unsigned count, int flags)
@@ -151,7 +151,7 @@ static void disconnect_beside_new_ring(void)
 }
 
 /* A reaper copies what was read, and so touches this page. There it stands still. */
-static _Alignas(1 << 16) char trap[1 << 16];
+static alignas(1 << 16) char trap[1 << 16];
 static atomic_bool freed;
 
 static void stand_in_trap(int signo)

@@ -15,7 +15,7 @@ struct caller {
     pthread_t thread;
     unsigned seed;
     struct cfs_ring *ring;
-    _Alignas(8) char room[ROOM];
+    alignas(8) char room[ROOM];
 };
 
 #define ANY(caller, array) ((array)[(size_t)rand_r(&(caller)->seed) % COUNT(array)])

@@ -20,7 +20,6 @@
 #include <pthread.h>
 #include <signal.h>
 #include <stdatomic.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -58,7 +57,7 @@ static int make(int dir, const char *name, int flags, unsigned seed)
 /* A sum of all that the call gives. */
 static unsigned long call(int fd, int way, unsigned seed)
 {
-    static __thread char data[IO_MAX];
+    static thread_local char data[IO_MAX];
     const size_t bytes = 1 + (size_t)rand_r(&seed) % (seed % 8 ? 5000 : IO_MAX);
     const off_t offset = rand_r(&seed) % (FILE_BYTES + 9000);
     struct stat stat = {0};

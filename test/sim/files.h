@@ -4,8 +4,6 @@
 
 /* The history of files that several clients write, truncate and read, and what it may be. */
 
-#include <stdbool.h>
-
 #include "cell.h"
 #include "linear.h"
 

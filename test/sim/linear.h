@@ -5,7 +5,6 @@
 /* Is there an order of these operations, each at one moment between its beginning and its end, in
  * which a sequential model gives the recorded answers? */
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -2,7 +2,6 @@
 #ifndef CFS_TEST_SIM_LOAD_APPEND_H
 #define CFS_TEST_SIM_LOAD_APPEND_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum { APPEND_FILES = 2 };

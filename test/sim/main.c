@@ -159,7 +159,7 @@ static void run_seed(const struct arguments *arguments, uint64_t seed, struct to
 
 /* ---- arguments ---------------------------------------------------------------------------- */
 
-static _Noreturn void refuse(const char *what)
+[[noreturn]] static void refuse(const char *what)
 {
     fprintf(stderr, "claudefs_sim: %s\n%s", what, usage);
     exit(64);

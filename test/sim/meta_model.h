@@ -4,7 +4,6 @@
 
 /* A small POSIX namespace in memory: what the cluster has to answer. */
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 

@@ -4,7 +4,6 @@
 
 /* The history of a namespace shared by several clients, and what POSIX says it may be. */
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/random.h"

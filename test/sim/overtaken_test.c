@@ -216,5 +216,5 @@ static bool run_seed(uint64_t seed, bool asked)
 
 int main(int argc, char **argv)
 {
-    return cluster_test_main(argc, argv, SCENES * VERBS, run_seed);
+    return cluster_test_main(argc, argv, SCENES * (int)VERBS, run_seed);
 }

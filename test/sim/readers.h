@@ -4,8 +4,6 @@
 
 /* What has been done to a file, and whether a reader may see what it sees (readers.c). */
 
-#include <stdbool.h>
-
 #include "cell.h"
 
 enum {

@@ -5,8 +5,6 @@
 /* What users with different rights did to a few names in a sticky directory that all may write to,
  * and whether POSIX allows it (rights.c). */
 
-#include <stdbool.h>
-
 #include "linear.h"
 
 enum { RIGHTS_NAMES = 4, RIGHTS_USERS = 4 };

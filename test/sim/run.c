@@ -44,7 +44,7 @@ static void *lasting_heap(void)
     return block;
 }
 
-static _Noreturn void child(const struct scenario *scenario, uint32_t flags, int pipe_fd)
+[[noreturn]] static void child(const struct scenario *scenario, uint32_t flags, int pipe_fd)
 {
     struct world_result result;
     const struct rlimit limit = {SECONDS_MAX, SECONDS_MAX};

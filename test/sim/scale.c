@@ -76,7 +76,7 @@ static void measure_balance(const struct map_view *view, struct figures *figures
         most_leads = MAX(most_leads, leads[i]);
     }
     double nodes = view->header->node_count;
-    figures->replicas = (double)view->header->group_count * COPIES / nodes;
+    figures->replicas = (double)view->header->group_count * (double)COPIES / nodes;
     figures->balance = (double)most * nodes / total;
     figures->balance_leads = (double)most_leads * nodes / groups;
     mem_free(replicas);

@@ -158,7 +158,7 @@ static double measure_rate(struct run *run, double *ret_a_write)
     const uint64_t creates = run->creates, writes = writes_of_all(run);
     sim_run_for(run->cluster.sim, MEASURE_NS);
     const double made = (double)(run->creates - creates);
-    *ret_a_write = made * COPIES / (double)(writes_of_all(run) - writes);
+    *ret_a_write = made * (double)COPIES / (double)(writes_of_all(run) - writes);
     return made * 1e9 / MEASURE_NS;
 }
 

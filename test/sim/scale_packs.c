@@ -269,8 +269,8 @@ static struct figures figures_of(struct model *model, double seconds)
     for (uint32_t id = 1; id <= MAP_NODES_MAX; id++) {
         const struct host *host = &model->hosts[id];
         if (host->made_bytes > 0)
-            longest =
-                MAX(longest, (double)host->lost_count * CELL_BYTES / (double)host->made_bytes);
+            longest = MAX(longest,
+                          (double)host->lost_count * (double)CELL_BYTES / (double)host->made_bytes);
     }
     qsort(model->read_ns, model->read_count, sizeof model->read_ns[0], by_time);
     const uint64_t p99_ns = model->read_ns[model->read_count / 100 * 99];
@@ -334,7 +334,7 @@ int main(int argc, char **argv)
         passed &= gentle.seconds > 0 && gentle.p99_us <= 2 * alone.p99_us;
         /* Of eight cells, seven come by the network, and one more goes to its new host. */
         const double least =
-            (double)used * DATA / ((double)scale_full_speed.net_rate * (nodes - 1));
+            (double)used * (double)DATA / ((double)scale_full_speed.net_rate * (nodes - 1));
         printf("| %u | %llu | %.1f | %.1f | %.0f | %.0f | %.0f |\n", nodes,
                (unsigned long long)(used / GIB), seconds, least, gentle.seconds, gentle.p99_us,
                alone.p99_us);

@@ -70,7 +70,8 @@ static uint32_t draw(uint64_t seed, enum property property, uint32_t bound)
 static void match_freeze(struct scenario *scenario)
 {
     bool mounts = scenario->loads & (1u << LOAD_MOUNTS);
-    bool drawn = draw(scenario->seed, FAULT_FIRST + FAULT_FREEZE, 16) < fault_chances[FAULT_FREEZE];
+    bool drawn =
+        draw(scenario->seed, FAULT_FIRST + (int)FAULT_FREEZE, 16) < fault_chances[FAULT_FREEZE];
     scenario->faults &= ~(1u << FAULT_FREEZE);
     if (mounts && drawn)
         scenario->faults |= 1u << FAULT_FREEZE;
@@ -152,7 +153,7 @@ void scenario_make_everything(struct scenario *scenario)
     scenario->loads |= 1u << LOAD_FILES | 1u << LOAD_PACKS | 1u << LOAD_TIER;
     if (!scenario->blackouts)
         scenario->loads |= 1u << LOAD_MOUNTS | 1u << LOAD_SNAPSHOTS;
-    if (draw(scenario->seed, FAULT_FIRST + FAULT_BUCKET, 4))
+    if (draw(scenario->seed, FAULT_FIRST + (int)FAULT_BUCKET, 4))
         scenario->faults |= 1u << FAULT_BUCKET;
     match_freeze(scenario);
     if (!scenario->blackouts && draw(scenario->seed, DELEGATES, 6) == 0)
@@ -238,7 +239,7 @@ void scenario_print_with(const struct scenario *scenario)
 bool scenario_parse_list(const char *list, bool faults, uint32_t *ret_bits)
 {
     const char *const *names = faults ? fault_names : load_names;
-    uint32_t count = faults ? FAULT_KINDS : LOAD_KINDS;
+    uint32_t count = faults ? (uint32_t)FAULT_KINDS : (uint32_t)LOAD_KINDS;
     *ret_bits = 0;
     if (strcmp(list, "none") == 0)
         return true;

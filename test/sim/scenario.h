@@ -5,7 +5,6 @@
 /* What a seed stands for. A scenario can be narrowed (fewer kinds of faults, fewer operations) to
  * find out what a failure needs. */
 
-#include <stdbool.h>
 #include <stdint.h>
 
 enum { SCENARIO_CLIENTS_MAX = 4 };

@@ -4,7 +4,6 @@
 
 /* How long single operations are held up; see stalls.c. */
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "scenario.h"

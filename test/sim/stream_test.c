@@ -359,5 +359,5 @@ static bool run_seed(uint64_t seed, bool asked)
 
 int main(int argc, char **argv)
 {
-    return cluster_test_main(argc, argv, STORIES * WAYS, run_seed);
+    return cluster_test_main(argc, argv, STORIES * (int)WAYS, run_seed);
 }

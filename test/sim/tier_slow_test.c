@@ -165,7 +165,7 @@ static void readers_take_turns_in_little_memory(struct run *run)
 }
 
 enum { SMALL_READS = FILE_BYTES / DATA_BLOCK_BYTES };
-_Static_assert(SMALL_READS > NODES * TIER_GETS_MAX, "some server has to queue reads");
+static_assert(SMALL_READS > NODES * TIER_GETS_MAX, "some server has to queue reads");
 
 static int read_one_block(void *context, uint32_t index)
 {

@@ -108,7 +108,7 @@ static void time_all(struct run *run)
         for (uint32_t i = 0; i < TREES; i++)
             time_tree(run, depth, i, ns);
         for (uint32_t way = 0; way < WAYS; way++)
-            trips[way] = (double)ns[way] / TREES / (double)run->trip_ns;
+            trips[way] = (double)ns[way] / (double)TREES / (double)run->trip_ns;
         printf("%s host, %2u names, in round trips: name by name %.1f, first walk %.1f, later walk "
                "%.1f, a mount again %.1f\n",
                run->far ? "far" : "near", depth, trips[BY_NAME], trips[FIRST_WALK],

@@ -6,7 +6,7 @@
 #include "base/errors.h"
 #include "data/data_internal.h"
 
-__typeof__(data_apply) __real_data_apply, __wrap_data_apply;
+typeof(data_apply) __real_data_apply, __wrap_data_apply;
 
 int __wrap_data_apply(void *context, struct group *group, const struct store_log_record *record,
                       struct store_batch *batch)

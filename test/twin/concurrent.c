@@ -101,8 +101,8 @@ static void register_step(const struct twin *twin, struct round *round, struct e
                    strerrorname_np(event.error));
 }
 
-static no_return void work(const struct twin *twin, struct round *round, uint32_t worker,
-                           uint64_t seed)
+[[noreturn]] static void work(const struct twin *twin, struct round *round, uint32_t worker,
+                              uint64_t seed)
 {
     struct random random;
     struct place places[REGISTER_KINDS][REGISTERS_EACH];

@@ -57,7 +57,7 @@ bool crew_copy(void *to, const void *from, size_t bytes)
     return true;
 }
 
-static no_return void work(struct worker *worker)
+[[noreturn]] static void work(struct worker *worker)
 {
     struct crew *crew = worker->crew;
     signal(SIGBUS, bus_error);

@@ -256,7 +256,7 @@ static void usage(void)
         printf("  %-14s %s\n", features[i].name, features[i].help);
 }
 
-static no_return void refuse(const char *what, const char *value)
+[[noreturn]] static void refuse(const char *what, const char *value)
 {
     fprintf(stderr, "twin: %s '%s' (--help explains)\n", what, value);
     exit(EXIT_USAGE);

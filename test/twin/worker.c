@@ -261,7 +261,7 @@ static void perform(struct pair *pair, struct call call, struct reply *reply)
     reply->file = exists ? stat.st_ino : 0;
 }
 
-static no_return void serve(struct pair *pair, int socket)
+[[noreturn]] static void serve(struct pair *pair, int socket)
 {
     struct call call;
     while (recv(socket, &call, sizeof call, 0) == sizeof call) {

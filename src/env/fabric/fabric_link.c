@@ -486,7 +486,7 @@ static void owner_looks(struct conn_detour *detour, struct conn_progress *progre
 
 static void records_begin(struct fabric_link *link, const struct wire_fabric_terms *terms)
 {
-    _Static_assert(sizeof terms->keys[0].frames == TLS_SECRET_BYTES, "a secret of TLS");
+    static_assert(sizeof terms->keys[0].frames == TLS_SECRET_BYTES, "a secret of TLS");
     memcpy(link->records.sends.secret, terms->keys[link->serves].frames, TLS_SECRET_BYTES);
     memcpy(link->records.receives.secret, terms->keys[!link->serves].frames, TLS_SECRET_BYTES);
     linux_records_begin(&link->records);

@@ -59,7 +59,7 @@ enum {
     LOCK_YIELDS = 16, /* at least: the time may have passed while this process was stopped */
 };
 
-static _Thread_local struct {
+static thread_local struct {
     bool inside;
     bool gave_up;
     bool serves;

@@ -258,7 +258,7 @@ static bool request_answer(struct fabric_port *port, const struct fi_eq_cm_entry
 
 static bool connection_await(struct fabric_port *port, uint32_t *pauses)
 {
-    _Alignas(struct fi_eq_cm_entry) uint8_t room[sizeof(struct fi_eq_cm_entry) + CM_DATA_BYTES];
+    alignas(struct fi_eq_cm_entry) uint8_t room[sizeof(struct fi_eq_cm_entry) + CM_DATA_BYTES];
     const struct fi_eq_cm_entry *entry = (void *)room;
     bool good = port->serves || step(port, "fi_connect",
                                      fi_connect(port->ep, port->info->dest_addr, port->terms.ticket,

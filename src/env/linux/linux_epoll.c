@@ -38,8 +38,8 @@ enum {
     WORKERS_MAX = 256,
     ALWAYS_TOLD = EPOLLERR | EPOLLHUP,
 };
-_Static_assert(POLLIN == EPOLLIN && POLLOUT == EPOLLOUT && (POLLERR | POLLHUP) == ALWAYS_TOLD,
-               "the events of poll are passed on unchanged");
+static_assert(POLLIN == EPOLLIN && POLLOUT == EPOLLOUT && (POLLERR | POLLHUP) == ALWAYS_TOLD,
+              "the events of poll are passed on unchanged");
 
 struct epoll_watch {
     struct list ops; /* in the order of their coming */

@@ -63,7 +63,7 @@ struct libcurl {
 static const struct libcurl *curl; /* NULL: not loaded */
 
 /* The cast lets the compiler compare the field with the library's header. */
-#define FIND(name) (found.name = (__typeof__(&curl_##name))dlsym(library, "curl_" #name))
+#define FIND(name) (found.name = (typeof(&curl_##name))dlsym(library, "curl_" #name))
 
 static void load(void)
 {
@@ -193,7 +193,7 @@ static void set_connection(struct transfer *transfer)
 
 static void set_request(struct transfer *transfer)
 {
-    _Static_assert(HTTP_WHY_MAX >= CURL_ERROR_SIZE, "libcurl writes there");
+    static_assert(HTTP_WHY_MAX >= CURL_ERROR_SIZE, "libcurl writes there");
     const struct http_request *request = transfer->request;
     uint64_t now_ns = env_now_ns();
     uint64_t left_ms = (MAX(request->deadline_ns, now_ns) - now_ns) / NS_PER_MS;

@@ -45,7 +45,7 @@ struct answer { /* statmount */
     uint64_t unused3[43];
     char text[TEXT_BYTES];
 };
-_Static_assert(offsetof(struct answer, text) == 512, "as in linux/mount.h");
+static_assert(offsetof(struct answer, text) == 512, "as in linux/mount.h");
 
 static void add_range(struct mount_ranges *to, const struct mount_range *range)
 {

@@ -3,7 +3,7 @@
  *
  * Several reactors in a process are safe because nothing is shared between them:
  *
- * T1. Every variable with static storage in base/ and env/ is constant or _Thread_local: the
+ * T1. Every variable with static storage in base/ and env/ is constant or thread_local: the
  *     current reactor, the heap that is charged, the pool of buffers and its arena, the log's level
  *     and sink. So memory is counted per thread, and a thread sets its own log level.
  * T2. Each thread frees what it has allocated (the block's header names the thread's heap). The
@@ -36,7 +36,7 @@ static void *thread_main(void *arg)
     return NULL;
 }
 
-static _Thread_local size_t stack_bytes; /* 0: the default of the process */
+static thread_local size_t stack_bytes; /* 0: the default of the process */
 
 void linux_thread_set_stacks(size_t bytes)
 {

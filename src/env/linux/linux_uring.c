@@ -34,7 +34,7 @@ enum {
     RECV_RING_BYTES = 4096,
     RECV_MEMORY_BYTES = RECV_RING_BYTES + RECV_BUFFERS * RECV_BUFFER_BYTES,
 };
-_Static_assert(RECV_BUFFERS * sizeof(struct io_uring_buf) <= RECV_RING_BYTES, "one page of ring");
+static_assert(RECV_BUFFERS * sizeof(struct io_uring_buf) <= RECV_RING_BYTES, "one page of ring");
 
 /* ---- requests ------------------------------------------------------------------------------- */
 

@@ -49,10 +49,10 @@ struct nvme_controller_data {
     uint16_t atomic_power_fail; /* blocks - 1, also when the power fails */
     uint8_t ignored530[3566];
 };
-_Static_assert(offsetof(struct nvme_controller_data, transfer_max) == 77, "MDTS");
-_Static_assert(offsetof(struct nvme_controller_data, optional_commands) == 520, "ONCS");
-_Static_assert(offsetof(struct nvme_controller_data, atomic_power_fail) == 528, "AWUPF");
-_Static_assert(sizeof(struct nvme_controller_data) == NVME_PAGE, "identify controller");
+static_assert(offsetof(struct nvme_controller_data, transfer_max) == 77, "MDTS");
+static_assert(offsetof(struct nvme_controller_data, optional_commands) == 520, "ONCS");
+static_assert(offsetof(struct nvme_controller_data, atomic_power_fail) == 528, "AWUPF");
+static_assert(sizeof(struct nvme_controller_data) == NVME_PAGE, "identify controller");
 
 struct nvme_format {
     uint16_t metadata_bytes;
@@ -73,9 +73,9 @@ struct nvme_namespace_data {
     struct nvme_format formats[64];
     uint8_t ignored384[3712];
 };
-_Static_assert(offsetof(struct nvme_namespace_data, atomic_power_fail) == 36, "NAWUPF");
-_Static_assert(offsetof(struct nvme_namespace_data, formats) == 128, "LBAF");
-_Static_assert(sizeof(struct nvme_namespace_data) == NVME_PAGE, "identify namespace");
+static_assert(offsetof(struct nvme_namespace_data, atomic_power_fail) == 36, "NAWUPF");
+static_assert(offsetof(struct nvme_namespace_data, formats) == 128, "LBAF");
+static_assert(sizeof(struct nvme_namespace_data) == NVME_PAGE, "identify namespace");
 
 struct nvme_zoned_format {
     uint64_t zone_blocks;
@@ -90,8 +90,8 @@ struct nvme_zoned_data {
     struct nvme_zoned_format formats[64];
     uint8_t ignored3840[256];
 };
-_Static_assert(offsetof(struct nvme_zoned_data, formats) == 2816, "LBAFE");
-_Static_assert(sizeof(struct nvme_zoned_data) == NVME_PAGE, "identify zoned namespace");
+static_assert(offsetof(struct nvme_zoned_data, formats) == 2816, "LBAFE");
+static_assert(sizeof(struct nvme_zoned_data) == NVME_PAGE, "identify zoned namespace");
 
 enum nvme_zone_state {
     NVME_ZONE_EMPTY = 0x1,
@@ -117,7 +117,7 @@ struct nvme_zone_report {
     uint8_t ignored8[56];
     struct nvme_zone zones[NVME_ZONES_PER_REPORT];
 };
-_Static_assert(sizeof(struct nvme_zone_report) == NVME_PAGE, "report zones");
+static_assert(sizeof(struct nvme_zone_report) == NVME_PAGE, "report zones");
 
 struct nvme_placement {
     uint16_t identifier;
@@ -131,6 +131,6 @@ struct nvme_placement_report {
     struct nvme_placement placements[NVME_PLACEMENTS_PER_REPORT];
     uint8_t rest[16];
 };
-_Static_assert(sizeof(struct nvme_placement_report) == NVME_PAGE, "reclaim unit handle status");
+static_assert(sizeof(struct nvme_placement_report) == NVME_PAGE, "reclaim unit handle status");
 
 #endif

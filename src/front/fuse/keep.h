@@ -79,7 +79,7 @@ struct keep_memory {
     struct fuse_inode inodes[KEEP_INODES];
     struct fuse_sure sures[KEEP_SURES];
     struct kept_work works[KEEP_REQUESTS];
-    _Alignas(4096) uint8_t large[KEEP_LARGE_COUNT][FUSE_READ_BUFFER];
+    alignas(4096) uint8_t large[KEEP_LARGE_COUNT][FUSE_READ_BUFFER];
     uint8_t small[KEEP_SMALL_COUNT][KEEP_SMALL_BYTES];
 };
 

@@ -119,7 +119,7 @@ static bool visit_name(struct visitor *visitor, const char *place)
 static int open_node(int root, uint64_t node)
 {
     enum { FILEID_INO64_GEN = 0x81 }; /* fuse_encode_fh of Linux */
-    _Alignas(struct file_handle) uint8_t room[sizeof(struct file_handle) + 3 * sizeof(uint32_t)];
+    alignas(struct file_handle) uint8_t room[sizeof(struct file_handle) + 3 * sizeof(uint32_t)];
     const uint32_t words[3] = {(uint32_t)(node >> 32), (uint32_t)node, 0};
     const struct file_handle head = {.handle_bytes = sizeof words, .handle_type = FILEID_INO64_GEN};
     memcpy(room, &head, sizeof head);
@@ -266,7 +266,7 @@ static may_yield void notifier_fiber(void *arg)
     }
 }
 
-static no_return void notifier_run(int socket, const char *mountpoint)
+[[noreturn]] static void notifier_run(int socket, const char *mountpoint)
 {
     char kind;
     struct reactor *reactor;

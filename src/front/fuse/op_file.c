@@ -17,7 +17,7 @@
 /* ---- handles ----------------------------------------------------------------------------- */
 
 /* Arguments that speak of an open file begin with its handle. */
-#define BEGINS_WITH_HANDLE(type) _Static_assert(offsetof(type, fh) == 0, "the handle comes first")
+#define BEGINS_WITH_HANDLE(type) static_assert(offsetof(type, fh) == 0, "the handle comes first")
 BEGINS_WITH_HANDLE(struct fuse_release_in);
 BEGINS_WITH_HANDLE(struct fuse_read_in);
 BEGINS_WITH_HANDLE(struct fuse_write_in);
@@ -25,7 +25,7 @@ BEGINS_WITH_HANDLE(struct fuse_flush_in);
 BEGINS_WITH_HANDLE(struct fuse_fsync_in);
 BEGINS_WITH_HANDLE(struct fuse_fallocate_in);
 BEGINS_WITH_HANDLE(struct fuse_lseek_in);
-_Static_assert(offsetof(struct fuse_copy_file_range_in, fh_in) == 0, "the handle comes first");
+static_assert(offsetof(struct fuse_copy_file_range_in, fh_in) == 0, "the handle comes first");
 
 static may_yield int find_file(const struct fuse_request *request, uint64_t fh, uint64_t ino,
                                struct client_file **ret_file)

@@ -12,7 +12,7 @@
 
 #include "base/hash.h"
 
-_Static_assert(2 * FUSE_LOCK_WAITS_MAX <= KEEP_SMALL_COUNT, "buffers are left for other requests");
+static_assert(2 * FUSE_LOCK_WAITS_MAX <= KEEP_SMALL_COUNT, "buffers are left for other requests");
 
 static int mode_of(uint32_t type, uint32_t *ret_mode)
 {

@@ -13,7 +13,7 @@ enum { WEB_CONNECTIONS_MAX = 32, WEB_ROUTES_MAX = 8 };
 struct web_route {
     const char *path;
     const char *type; /* Content-Type */
-    const char *file; /* a text that lives for ever */
+    const void *file; /* a text that lives for ever */
     /* Append the body. One call runs at a time, for all who asked before it began. */
     may_yield void (*make)(void *context, struct text *body);
 };

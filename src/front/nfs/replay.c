@@ -63,7 +63,7 @@ static uint64_t key_of(struct nfs_call *call)
                                                      caller->proof,
                                                      caller->way.peer.port < NFS_PORT_OF_USERS,
                                                      arguments.bytes};
-    _Static_assert(sizeof caller->way.peer.ip == IP_WORDS * sizeof *words, "the address is first");
+    static_assert(sizeof caller->way.peer.ip == IP_WORDS * sizeof *words, "the address is first");
     memcpy(words, caller->way.peer.ip, sizeof caller->way.peer.ip);
     if (bytes > 0)
         memcpy(words + HEAD_WORDS, arguments.data, bytes);

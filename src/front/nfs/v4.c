@@ -94,7 +94,7 @@ static const struct nfs_verb verbs[] = {
     [74] = {"listxattrs", NFS_TAKES(listxattrs4), v4_op_listxattrs, INODE},
     [75] = {"removexattr", NFS_TAKES(slice), v4_op_removexattr, INODE | CHANGES},
 };
-_Static_assert(NFS_SERVED_V4 + ARRAY_COUNT(verbs) <= NFS_SERVED_MAX, "each one is counted");
+static_assert(NFS_SERVED_V4 + ARRAY_COUNT(verbs) <= NFS_SERVED_MAX, "each one is counted");
 
 /* ---- for the operations ---------------------------------------------------------------------- */
 
