@@ -278,14 +278,14 @@ static void test_uuid(void **state)
 /* ---- processes ------------------------------------------------------------------------------ */
 
 struct survivor {
-    pthread_t first;
+    pthread_mutex_t held; /* by the first thread, until its end. ASan cannot join that thread. */
     int tell_fd;
 };
 
 static void *survive(void *arg)
 {
-    const struct survivor *survivor = arg;
-    if (pthread_join(survivor->first, NULL) == 0)
+    struct survivor *survivor = arg;
+    if (pthread_mutex_lock(&survivor->held) == EOWNERDEAD)
         close(survivor->tell_fd);
     pause();
     return NULL;
@@ -303,7 +303,12 @@ static void check_last_thread(void)
     if (pid == 0) {
         static struct survivor survivor;
         pthread_t second;
-        survivor = (struct survivor){pthread_self(), fds[1]};
+        pthread_mutexattr_t robust;
+        pthread_mutexattr_init(&robust);
+        pthread_mutexattr_setrobust(&robust, PTHREAD_MUTEX_ROBUST);
+        pthread_mutex_init(&survivor.held, &robust);
+        pthread_mutex_lock(&survivor.held);
+        survivor.tell_fd = fds[1];
         if (pthread_create(&second, NULL, survive, &survivor) == 0)
             syscall(SYS_exit, 0); /* only this thread */
         _exit(1);
