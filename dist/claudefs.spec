@@ -11,7 +11,7 @@ ExclusiveArch:  x86_64 aarch64
 BuildRequires:  (gcc >= 16 or clang >= 22) meson python3 systemd-rpm-macros systemtap-sdt-devel
 BuildRequires:  pkgconfig(blkid) pkgconfig(cmocka) pkgconfig(jansson) pkgconfig(libcurl) pkgconfig(libfabric) pkgconfig(libisal)
 BuildRequires:  pkgconfig(liblz4) pkgconfig(liburing) pkgconfig(libxxhash) pkgconfig(libzstd) pkgconfig(openssl)
-BuildRequires:  pkgconfig(krb5-gssapi) pkgconfig(libtirpc) rpcgen
+BuildRequires:  pkgconfig(krb5-gssapi) pkgconfig(libtirpc) rpcgen cpp
 
 %description
 ClaudeFS joins the disks of several machines into one file system.
