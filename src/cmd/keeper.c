@@ -241,8 +241,10 @@ static void watch(struct keeper *keeper, int pid, struct life *life)
 static void pause_ms(const struct keeper *keeper, uint32_t ms)
 {
     const int signo = await_signal(keeper, ms);
-    if (signo == SIGTERM || signo == SIGINT)
-        (void)!fuse_front_unmount(keeper->serve->path); /* the next daemon sees it, or serves on */
+    const char *path = keeper->serve->path;
+    if ((signo == SIGTERM || signo == SIGINT) &&
+        fuse_front_unmount(path, fuse_device_number(path)) < 0)
+        (void)raise(signo); /* U3. Only a daemon finds a mount that has moved. */
 }
 
 static int give_up(const struct keeper *keeper, const char *why)

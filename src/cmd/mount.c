@@ -219,7 +219,17 @@ int command_mount(const struct command_line *line)
             EX_USAGE,
             &(struct report){.what = "--fstab goes with neither --foreground nor --source",
                              .effect = "nothing was done"});
-    const char *path = fstab ? line->arguments[1] : absolute(line->arguments[1]);
+    if (access("/proc/self/exe", F_OK) < 0)
+        return report_error(
+            EX_UNAVAILABLE,
+            &(struct report){.what = "cannot mount",
+                             .where = line->arguments[1],
+                             .why = "/proc is missing, or does not show this process",
+                             .effect = "nothing was done",
+                             .fix = "mount -t proc proc /proc"});
+    /* A daemon takes its keeper's path as it is. The mount may have moved since. */
+    const char *keeper = command_value(line, "keeper");
+    const char *path = fstab || keeper ? line->arguments[1] : absolute(line->arguments[1]);
     if (!path)
         return EX_NOINPUT;
     const char *source = command_value(line, "source");
@@ -232,7 +242,6 @@ int command_mount(const struct command_line *line)
             .ready_fd = process_ready_fd(command_value(line, "ready-fd")),
             .servers_fd = keeper_servers_fd(command_value(line, "servers-fd")),
         };
-        const char *keeper = command_value(line, "keeper");
         if (keeper)
             return keeper_parse(keeper, &serve.fds) == 0 ? mount_serve(&serve) : EX_USAGE;
         return keep(&serve);

@@ -79,7 +79,7 @@ static may_yield void stop_fiber(void *arg)
 static void on_signal(void *context, int signo)
 {
     struct serving *serving = context;
-    int result = fuse_front_unmount(serving->serve->path);
+    int result = fuse_front_unmount(serving->serve->path, fuse_keep_device(serving->keep));
     log_info("mount-signal", "signal=%d path=%s unmount=%s", signo, serving->serve->path,
              result == 0 ? "done" : error_name(result));
     if (!serving->client)

@@ -458,6 +458,48 @@ def with_hidden_key_file(demo):
     os.unlink(f"{demo.base}/home/key")
 
 
+def moved_away(demo):
+    """The path of a mount leads nowhere, and then to another file system. The next daemon goes on. SIGTERM unmounts only its own."""
+    old, new = f"{demo.base}/old", f"{demo.base}/new"
+    os.makedirs(f"{old}/place")
+    run(CLAUDEFS, "mount", demo.status()["nodes"][0]["addr"], f"{old}/place", "--pid-file", f"{demo.base}/moved.pid")
+    keeper = demo.keeper_pid("moved")
+    os.rename(old, new)
+    try:
+        with open(f"{new}/place/moved", "wb", buffering=0) as file:
+            file.write(b"not sent")
+            os.kill(cluster.child(keeper), signal.SIGKILL)
+            os.fsync(file.fileno())
+        check(demo.claudefs("cat", "cfs:/moved") == "not sent", "what was written before the kill")
+        with demo.second_mount(name="place") as other:
+            os.symlink(demo.base, old)
+            os.kill(keeper, signal.SIGTERM)
+            wait_for(lambda: start_ticks(keeper) is None, 10, "the keeper to end after SIGTERM")
+            check(os.path.ismount(other), "what its old path leads to stays")
+        check(f"{new}/place " not in cluster.read_text("/proc/mounts"), "SIGTERM unmounts it at its new place")
+    finally:
+        run("umount", "-l", f"{new}/place", ok=None)
+
+
+def covered(demo):
+    with demo.second_mount(name="covered") as mnt:
+        keeper = demo.keeper_pid("covered")
+        run("mount", "-t", "tmpfs", "cover", mnt)
+        try:
+            cluster.put(f"{mnt}/precious", b"")
+            os.kill(keeper, signal.SIGTERM)
+            wait_for(lambda: start_ticks(keeper) is None, 10, "the keeper to end after SIGTERM")
+            check(os.path.exists(f"{mnt}/precious"), "what lies on top of the mount stays")
+        finally:
+            run("umount", "-l", mnt, ok=None)
+
+
+def without_proc(demo):
+    said = cluster.complaint(69, "unshare", "--mount", "sh", "-c", 'mount -t tmpfs none /proc && exec "$@"', "-",
+                             CLAUDEFS, "mount", "127.0.0.1:1", demo.scratch)
+    check("/proc" in said, f"a mount says that it needs /proc: {said}")
+
+
 def without_first_server(demo):
     """The only server that a mount was given is down. Its next daemons, and commands in it, find the others."""
     mnt = os.path.join(demo.scratch, "single")
@@ -532,6 +574,10 @@ def test():
     upgrade(demo)
     without_key_file(demo)
     with_hidden_key_file(demo)
+    moved_away(demo)
+    if os.geteuid() == 0:
+        covered(demo)
+        without_proc(demo)
     without_first_server(demo)
 
 

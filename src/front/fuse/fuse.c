@@ -672,10 +672,8 @@ static may_yield void front_start(struct fuse_front *front)
         front->result = fuse_queues_start(front);
     if (front->result < 0)
         return;
-    uint32_t *number = &options->keep->memory->device_number;
-    *number = *number ? *number : fuse_device_number(options->mountpoint);
-    front->notifier.device_number = *number;
-    int result = fuse_readahead_set(*number);
+    front->notifier.device_number = fuse_keep_device(options->keep);
+    int result = fuse_readahead_set(front->notifier.device_number);
     if (result < 0)
         log_debug("fuse-readahead", "error=%s effect=\"the kernel's default\"", error_name(result));
     fuse_keep_tell(options->keep, -1);
@@ -711,6 +709,8 @@ int fuse_front_run(struct client *client, const struct fuse_options *options)
     int result = resumes ? 0 : fuse_mount(options, &fd);
     if (result < 0)
         return result;
+    if (!resumes)
+        options->keep->memory->device_number = fuse_device_number(options->mountpoint);
     /* Never freed: fibers that wait for servers may outlive the mount, the process does not. */
     struct fuse_front *front = mem_zalloc(sizeof *front);
     fuse_front_init(front, client, options);
@@ -726,7 +726,7 @@ int fuse_front_run(struct client *client, const struct fuse_options *options)
         (void)waitq_wait(&front->idle, options->keep->aged_ns + KEEP_UNUSED_NS);
     }
     if (front->result < 0)
-        (void)!fuse_front_unmount(options->mountpoint);
+        (void)!fuse_front_unmount(options->mountpoint, fuse_keep_device(options->keep));
     front_drain(front);
     log_info("fuse-end", "mountpoint=%s next=%s", options->mountpoint,
              front->leaves ? "another daemon" : "none");

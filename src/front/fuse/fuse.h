@@ -50,6 +50,8 @@ must_check int fuse_keep_open(const struct fuse_keep_fds *fds, struct fuse_keep 
 struct client_kept *fuse_keep_client(struct fuse_keep *keep);
 /* All zero until the mount works. */
 const struct fuse_features *fuse_keep_features(const struct fuse_keep *keep);
+/* As fuse_device_number, when the mount was made. 0 before that. */
+uint32_t fuse_keep_device(const struct fuse_keep *keep);
 /* Does it continue an earlier daemon's mount? */
 bool fuse_keep_serves(const struct fuse_keep *keep);
 /* Have fuse_front_run return soon, without an unmount: another daemon is to go on. For signal
@@ -97,8 +99,11 @@ struct fuse_options {
  * logged. */
 may_yield must_check int fuse_front_run(struct client *client, const struct fuse_options *options);
 
-/* Ask the kernel to end the mount at once for new users, and for good when nobody uses it any
- * more (lazily). Does not wait. For signal handlers on the reactor. 0 or -errno. */
-must_check int fuse_front_unmount(const char *mountpoint);
+/* The minor device number of the ClaudeFS at that place; the major one is 0. 0: there is none. */
+uint32_t fuse_device_number(const char *mountpoint);
+/* Ask the kernel to end the mount of that device at once for new users, and for good when nobody
+ * uses it any more (lazily). It may have moved from mountpoint. Does not wait. For signal handlers
+ * on the reactor. 0 or -errno; -EINVAL: it is not mounted; -EBUSY: another one lies on top. */
+must_check int fuse_front_unmount(const char *mountpoint, uint32_t device);
 
 #endif

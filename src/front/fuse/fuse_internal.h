@@ -275,8 +275,8 @@ bool fuse_request_changes(const struct fuse_request *request);
 must_check int fuse_mount(const struct fuse_options *options, int *ret_fd);
 /* Look at the running kernel, and at the reactor. */
 void fuse_machine_look(struct fuse_machine *ret_machine);
-/* The minor device number of what is mounted there; the major one is 0. 0: not known. */
-uint32_t fuse_device_number(const char *mountpoint);
+/* Is the descriptor one of that device? No file system is asked. */
+bool fuse_lies_on(int fd, uint32_t device);
 /* Call fn with each path at which all of that device is mounted, until it returns true. Blocks. */
 void fuse_each_place(uint32_t device, bool (*fn)(void *context, const char *place), void *context);
 /* Let the kernel read ahead as much as one request carries. 0 or -errno (not root). */

@@ -451,6 +451,11 @@ struct client_kept *fuse_keep_client(struct fuse_keep *keep)
     return &keep->memory->client;
 }
 
+uint32_t fuse_keep_device(const struct fuse_keep *keep)
+{
+    return keep->memory->device_number;
+}
+
 bool fuse_keep_serves(const struct fuse_keep *keep)
 {
     return keep->device_count > 0;

@@ -11,6 +11,7 @@
 #include <sys/ioctl.h>
 #include <sys/mount.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -211,10 +212,10 @@ int fuse_mount(const struct fuse_options *options, int *ret_fd)
     return result;
 }
 
-/* Is it a mount of a whole file system without a disk? A stat would ask ourselves. */
+/* Is it a mount of a whole ClaudeFS? */
 static bool may_be_ours(const struct mount_row *row)
 {
-    return row->major == 0 && strcmp(row->root, "/") == 0;
+    return strcmp(row->type, "fuse.claudefs") == 0 && strcmp(row->root, "/") == 0;
 }
 
 uint32_t fuse_device_number(const char *mountpoint)
@@ -291,16 +292,52 @@ int fuse_device_clone(int fd)
     return clone;
 }
 
-int fuse_front_unmount(const char *mountpoint)
+bool fuse_lies_on(int fd, uint32_t device)
 {
-    if (geteuid() == 0) /* detaching looks at nothing that we would have to serve meanwhile */
-        return umount2(mountpoint, MNT_DETACH | UMOUNT_NOFOLLOW) < 0 ? -errno : 0;
-    char path_text[] = "PATH=/usr/local/bin:/usr/bin:/bin";
+    struct statx status;
+    return statx(fd, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, 0, &status) == 0 &&
+           status.stx_dev_major == 0 && status.stx_dev_minor == device;
+}
+
+struct search {
+    const char *mountpoint;
+    char place[PATH_MAX]; /* that one, or else the first one; empty: there is none */
+};
+
+static bool note_place(void *context, const char *place)
+{
+    struct search *search = context;
+    const bool has_stayed = strcmp(place, search->mountpoint) == 0;
+    if (has_stayed || !*search->place)
+        snprintf(search->place, sizeof search->place, "%s", place);
+    return has_stayed;
+}
+
+/* Root goes by the descriptor: a user may own a directory on the way, and put a link there. The
+ * helper takes only a mount of its caller. Neither looks at what we would have to serve. */
+static int detach(int fd, char *place)
+{
+    char own[32], path_text[] = "PATH=/usr/local/bin:/usr/bin:/bin";
     char helper[] = HELPER, options[] = "-uz", separator[] = "--";
-    char place[4096];
-    snprintf(place, sizeof place, "%s", mountpoint);
     char *arguments[] = {helper, options, separator, place, NULL};
     char *environment[] = {path_text, NULL};
     pid_t pid;
-    return run_helper(arguments, environment, &pid); /* reaped with the process */
+    if (geteuid() != 0)
+        return run_helper(arguments, environment, &pid); /* reaped with the process */
+    snprintf(own, sizeof own, "/proc/self/fd/%d", fd);
+    return umount2(own, MNT_DETACH) < 0 ? -errno : 0;
+}
+
+int fuse_front_unmount(const char *mountpoint, uint32_t device)
+{
+    struct search search = {.mountpoint = mountpoint};
+    fuse_each_place(device, note_place, &search);
+    if (!*search.place)
+        return -EINVAL;
+    const int fd = open(search.place, O_PATH | O_NOFOLLOW | O_CLOEXEC);
+    if (fd < 0)
+        return -errno;
+    const int result = fuse_lies_on(fd, device) ? detach(fd, search.place) : -EBUSY;
+    close(fd);
+    return result;
 }

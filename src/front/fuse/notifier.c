@@ -150,10 +150,8 @@ static bool visit_node(struct visitor *visitor, int root)
  * for an address. */
 static int open_root(const char *place, uint32_t device_number)
 {
-    struct statx root;
     const int fd = open(place, O_RDONLY | O_DIRECTORY | O_CLOEXEC); /* O_PATH would not do */
-    if (fd < 0 || (statx(fd, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, 0, &root) == 0 &&
-                   root.stx_dev_major == 0 && root.stx_dev_minor == device_number))
+    if (fd < 0 || fuse_lies_on(fd, device_number))
         return fd;
     close(fd);
     return -1;
