@@ -412,13 +412,20 @@ def former_owners(a, b):
     others = [("touch", "user", "EACCES", os.utime),
               ("setcap", "root within", "EPERM", lambda fd: os.setxattr(fd, "security.capability", CAN_READ_ALL))]
     if read_text("/proc/sys/fs/protected_hardlinks").strip() == "1":
-        others.append(("link", "user", "EPERM", lambda fd: os.link(f"/proc/self/fd/{fd}", "link", src_dir_fd=own, dst_dir_fd=own)))
+        others.append(("link", "user", "EPERM", lambda fd: os.link(f"/proc/self/fd/{fd}", f"link{os.getpid()}", src_dir_fd=own, dst_dir_fd=own)))
     own = given_away("own", os.mkdir, -1, -1)
     for what, who, error, call in others:
         fd = given_away(f"former {what}", os.mknod, 0, 0, 0o4755)
         if who in users and outcome(users[who], lambda: call(fd)) != error:
             wrong.append(what)
         os.close(fd)
+    for what, _, error, call in (other for other in others if other[1] == "user"):
+        for group, wanted in (0, error), (4 * 10 ** 9 + 399, "ok"):
+            fd = given_away(f"crowded {what} {group}", os.mknod, 0, group, 0o4755)
+            os.chmod(f"{b}/crowded {what} {group}", 0o660)
+            if outcome(users["crowded"], lambda: call(fd)) != wanted:
+                wrong.append(f"{what} with many groups, of a file of group {group}")
+            os.close(fd)
     os.close(own)
     check(not wrong, f"these went by the former owner: {wrong}")
 
@@ -884,15 +891,19 @@ def confined(demo, other):
         cluster.go_on_as_child()
         check(os.getpid() == root_pid, "he has the number of root's process")
         become(STRANGER)
+
+    def refuses(name, caller, error, call):
+        put(f"{top}/{name}", "", 0o600)
+        os.chown(f"{top}/{name}", STRANGER, STRANGER)
+        fd = os.open(f"{top}/{name}", os.O_RDONLY)
+        os.chown(f"{other}/{name}", 0, 0)
+        said = outcome(caller, lambda: call(fd))
+        os.close(fd)
+        check(said == error, f"{name}: a former owner gets {said}")
     root_pid = os.getpid()
     with demo.confined_mount("rw", "confined") as (top, enter):
-        put(f"{top}/namesake", "")
-        os.chown(f"{top}/namesake", STRANGER, STRANGER)
-        fd = os.open(f"{top}/namesake", os.O_RDONLY)
-        os.chown(f"{other}/namesake", 0, 0)
-        said = outcome(as_namesake, lambda: os.fchmod(fd, 0o4777))
-        os.close(fd)
-        check(said == "EPERM", f"a former owner does not get the capabilities of another process: {said}")
+        refuses("namesake", as_namesake, "EPERM", lambda fd: os.fchmod(fd, 0o4777))
+        refuses("unseen", lambda: become(STRANGER), "EACCES", os.utime)
 
 
 def test():

@@ -112,7 +112,8 @@ static void release(pid_t thread, const cpu_set_t *cores)
 /* F5 */
 static void release_heirs(const cpu_set_t *cores)
 {
-    DIR *threads = opendir("/proc/self/task");
+    char path[SMALL_FILE_THREAD_PATH];
+    DIR *threads = opendir(small_file_of_thread((uint32_t)getpid(), "task", path));
     if (!threads)
         return;
     for (const struct dirent *entry; (entry = readdir(threads)) != NULL;) {

@@ -46,20 +46,22 @@ uint64_t small_file_field(const char *path, const char *name, int base, uint64_t
     return absent;
 }
 
-/* NSpid has our number in each namespace from that of /proc down to ours. A kernel without pid
- * namespaces lacks that row, and many groups may push it out of the text. Only a yes is kept: the
- * read may fail for want of a descriptor. */
+/* /proc may be replaced at any time, so each call asks which number it has for us. By chance that
+ * may be ours in another namespace, too. NSpid then has several numbers. That read costs more, and
+ * is left out once it has had its answer. A kernel without pid namespaces lacks the row. */
 static bool proc_is_ours(void)
 {
     static bool was_ours;
-    char text[2048];
-    int pid = 0, inner = 0;
+    char self[16] = "", text[2048];
+    int inner;
+    if (readlink("/proc/self", self, sizeof self - 1) < 0 || strtol(self, NULL, 10) != getpid())
+        return false;
     if (__atomic_load_n(&was_ours, __ATOMIC_RELAXED))
         return true;
-    small_file_read("/proc/self/status", text, sizeof text);
-    const char *row = strstr(text, "\nTgid:"), *numbers = strstr(text, "\nNSpid:");
-    if (!row || sscanf(row, " Tgid: %d", &pid) != 1 || pid != getpid() ||
-        (numbers && sscanf(numbers, " NSpid: %*d %d", &inner) == 1))
+    if (small_file_read("/proc/self/status", text, sizeof text) == 0)
+        return false;
+    const char *numbers = strstr(text, "\nNSpid:");
+    if (numbers && sscanf(numbers, " NSpid: %*d %d", &inner) == 1)
         return false;
     __atomic_store_n(&was_ours, true, __ATOMIC_RELAXED);
     return true;

@@ -4,6 +4,8 @@
  * Method: a child waits in open(2) of a FIFO, and is gone then. Another one computes for a while
  * before it sleeps. */
 #include <fcntl.h>
+#include <grp.h>
+#include <sched.h>
 #include <setjmp.h>
 #include <signal.h>
 #include <stdarg.h>
@@ -11,6 +13,7 @@
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
@@ -134,6 +137,41 @@ static void test_name(void)
     assert_int_not_equal(fuse_status_mask(text, "CapBnd:"), 0);
 }
 
+/* The row of the groups comes before those of signals and capabilities. Only root can set it. */
+static void test_many_groups(void)
+{
+    static gid_t groups[2000];
+    const struct fuse_request request = {.head.pid = (uint32_t)gettid()};
+    uint32_t found[META_GROUPS_MAX];
+    char text[FUSE_CALLER_TEXT];
+    for (uint32_t i = 0; i < ARRAY_COUNT(groups); i++)
+        groups[i] = 1500000000 + i;
+    if (setgroups(ARRAY_COUNT(groups), groups) < 0)
+        return;
+    assert_true(fuse_caller_status(&request, text));
+    assert_non_null(strstr(text, "\nSigPnd:"));
+    assert_int_not_equal(fuse_status_mask(text, "CapEff:"), 0);
+    assert_int_equal(fuse_caller_groups(&request, found), META_GROUPS_MAX);
+    assert_int_equal(found[META_GROUPS_MAX - 1], groups[META_GROUPS_MAX - 1]);
+}
+
+/* /proc was ours once. In a new pid namespace it shows somebody else by our number. */
+static void test_foreign_proc(void)
+{
+    char text[FUSE_CALLER_TEXT];
+    int status;
+    assert_true(fuse_thread_read(1, "status", text));
+    const pid_t child = fork();
+    if (child == 0) {
+        if (unshare(CLONE_NEWPID) < 0)
+            _exit(0); /* that takes root */
+        if (fork() == 0)
+            _exit(fuse_thread_read(1, "status", text));
+        _exit(wait(&status) < 0 || status != 0);
+    }
+    assert_true(waitpid(child, &status, 0) == child && status == 0);
+}
+
 static void main_fiber(void *arg)
 {
     device.aside = fuse_aside_new();
@@ -141,6 +179,8 @@ static void main_fiber(void *arg)
     test_appends();
     test_uid();
     test_name();
+    test_many_groups();
+    test_foreign_proc();
     linux_reactor_stop(arg);
 }
 

@@ -50,20 +50,7 @@
 #include "front/fuse/idmap.h"
 #include "map/rights.h"
 
-enum { STATUS_BYTES = 65536 * 11 + FUSE_CALLER_TEXT }; /* with as many groups as Linux allows */
-
 /* ---- the caller ------------------------------------------------------------------------------ */
-
-/* All of /proc/PID/status. Free it. NULL: he is not shown. */
-static char *status_read(const struct fuse_request *request)
-{
-    char path[SMALL_FILE_THREAD_PATH], *text = mem_alloc(STATUS_BYTES);
-    small_file_of_thread(request->head.pid, "status", path);
-    if (small_file_read(path, text, STATUS_BYTES) > 0)
-        return text;
-    mem_free(text);
-    return NULL;
-}
 
 static bool has_effective(const char *status, uint32_t capability)
 {
@@ -120,7 +107,7 @@ static bool can_within(const struct fuse_request *request, const char *status, u
 static bool can(const struct fuse_request *request, uint32_t capability,
                 const struct wire_attr *attr)
 {
-    char *status = status_read(request);
+    char *status = fuse_caller_whole_status(request);
     const bool has = status && (is_in_our_namespace(request)
                                     ? has_effective(status, capability)
                                     : attr && can_within(request, status, capability, attr));
@@ -164,7 +151,7 @@ static bool is_outsider(const void *caller, uint32_t gid)
     const struct fuse_request *request = caller;
     if (request->head.gid == gid || fuse_caller_uid(request) == 0)
         return false;
-    char *status = status_read(request);
+    char *status = fuse_caller_whole_status(request);
     const bool is = status && !shows_group(request, status, gid);
     mem_free(status);
     return is;
@@ -238,8 +225,17 @@ static uint32_t stored_groups(const struct fuse_request *request, uint32_t group
     return count;
 }
 
-/* Do mode and ACL deny the caller one of R_OK and W_OK? False if not all his groups are known, or
- * if nobody may: servers have another error for that. */
+/* For a stranger whose groups are not all known. The group's bits also bound what an ACL gives. */
+static bool mode_may_allow(const struct fuse_request *request, const struct wire_attr *attr,
+                           uint32_t wanted)
+{
+    return (attr->mode & wanted) == wanted ||
+           ((attr->mode >> 3 & wanted) == wanted &&
+            ((attr->flags & ATTR_ACL) || !is_outsider(request, attr->gid)));
+}
+
+/* Do mode and ACL surely deny a stranger one of R_OK and W_OK? False if nobody may: servers have
+ * another error for that. */
 static may_yield bool is_denied(const struct fuse_request *request, const struct wire_attr *attr,
                                 uint32_t wanted)
 {
@@ -251,9 +247,10 @@ static may_yield bool is_denied(const struct fuse_request *request, const struct
     cred.gid = request->head.gid;
     cred.groups = groups;
     cred.group_count = stored_groups(request, groups);
-    if (cred.group_count == META_GROUPS_MAX || client_may(client, &root, attr, &may) < 0 ||
-        !(may & W_OK))
+    if (client_may(client, &root, attr, &may) < 0 || !(may & W_OK))
         return false;
+    if (cred.group_count == META_GROUPS_MAX)
+        return !mode_may_allow(request, attr, wanted) && !can(request, CAP_DAC_OVERRIDE, attr);
     for (uint32_t at = 0; fuse_idmap_stored(request, FUSE_USER, uid, &at, &cred.uid);) {
         cred.uid = cred.uid == 0 ? FUSE_ID_UNKNOWN : cred.uid; /* that one would be allowed all */
         if (client_may(client, &cred, attr, &may) < 0 || (may & wanted) == wanted)
@@ -328,11 +325,10 @@ int fuse_owner_claim_xattr(struct fuse_request *request, uint32_t flag, bool rem
     return flag == ATTR_CAPABLE && !can(request, CAP_SETFCAP, &attr) ? -EPERM : 0;
 }
 
+/* Distributions set it. So it counts as set where /proc hides it. */
 static bool are_links_protected(void)
 {
-    char level[8];
-    return small_file_line("/proc/sys/fs/protected_hardlinks", level, sizeof level) &&
-           level[0] != '0';
+    return small_file_number("/proc/sys/fs/protected_hardlinks", 1) != 0;
 }
 
 /* As may_linkat of Linux, which does not ask for attributes if it knows of set-id bits. */
@@ -510,7 +506,7 @@ static may_yield uint64_t show_caller(struct fuse_request *request)
 {
     struct wire_attr attr = {0};
     request->is_known = request->cred.uid == 0;
-    char *status = request->is_known ? NULL : status_read(request);
+    char *status = request->is_known ? NULL : fuse_caller_whole_status(request);
     if (status && acts_as_himself(request, status) && get_attr(request, &attr)) {
         const bool is_told = !request->front->options.idmap || fuse_idmap_tells(request);
         if (overrides(request, status, &attr) && !request->replied) { /* Y2 in idmap.c */

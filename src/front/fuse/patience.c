@@ -42,7 +42,9 @@
 #include <unistd.h>
 
 #include "base/hash.h"
+#include "base/mem.h"
 #include "base/plant.h"
+#include "env/small_file.h"
 #include "front/fuse/aside.h"
 #include "front/fuse/keep.h"
 #include "front/fuse/silence.h"
@@ -174,9 +176,35 @@ void fuse_patience_ends(struct fuse_request *request)
 
 /* ---- signals --------------------------------------------------------------------------------- */
 
+enum { GROUPS_MAX = 65536, GROUP_BYTES = 11 }; /* as Linux allows; ten digits and a blank */
+
+char *fuse_caller_whole_status(const struct fuse_request *request)
+{
+    enum { BYTES = GROUPS_MAX * GROUP_BYTES + FUSE_CALLER_TEXT };
+    char path[SMALL_FILE_THREAD_PATH], *text = mem_alloc(BYTES);
+    if (small_file_read(small_file_of_thread(request->head.pid, "status", path), text, BYTES) > 0)
+        return text;
+    mem_free(text);
+    return NULL;
+}
+
+/* A long row of groups must not push those of signals and capabilities out of the text. */
 bool fuse_caller_status(const struct fuse_request *request, char text[FUSE_CALLER_TEXT])
 {
-    return fuse_thread_read(request->head.pid, "status", text);
+    enum { KEPT_BYTES = (META_GROUPS_MAX + 1) * GROUP_BYTES };
+    if (!fuse_thread_read(request->head.pid, "status", text))
+        return false;
+    if (strstr(text, "\nCapBnd:"))
+        return true;
+    char *whole = fuse_caller_whole_status(request);
+    if (!whole)
+        return false;
+    const char *row = strstr(whole, "\nGroups:"), *end = row ? strchr(row + 1, '\n') : NULL;
+    const char *cut = end && end - row > KEPT_BYTES ? memrchr(row, ' ', KEPT_BYTES) : end;
+    if (cut)
+        snprintf(text, FUSE_CALLER_TEXT, "%.*s%s", (int)(cut - whole), whole, end);
+    mem_free(whole);
+    return true;
 }
 
 uint32_t fuse_status_id(const char *text, const char *row)

@@ -57,7 +57,9 @@ may_yield bool fuse_thread_adds_name(const struct fuse_request *request);
 uint32_t fuse_caller_uid(const struct fuse_request *request);
 /* His other groups, of which the kernel never tells. Returns how many; 0 if he is not known. */
 uint32_t fuse_caller_groups(const struct fuse_request *request, uint32_t groups[META_GROUPS_MAX]);
-/* /proc/PID/status of the calling thread; false: it cannot be seen. And a row of it, in
+/* /proc/PID/status of the calling thread. Free it with mem_free. NULL: it cannot be seen. */
+char *fuse_caller_whole_status(const struct fuse_request *request);
+/* The same, but it may lack groups after the first META_GROUPS_MAX. And a row of it, in
  * hexadecimal. */
 bool fuse_caller_status(const struct fuse_request *request, char text[FUSE_CALLER_TEXT]);
 uint64_t fuse_status_mask(const char *text, const char *name);
