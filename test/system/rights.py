@@ -397,7 +397,8 @@ def former_owners(a, b):
                 if outcome(enter, lambda: call(fd)) != "EPERM" or os.stat(f"{b}/{name}") != before:
                     wrong.append(name)
                 os.close(fd)
-    users["crowded"] = lambda: become(STRANGER, range(4 * 10 ** 9, 4 * 10 ** 9 + 400))
+    last_group = 4 * 10 ** 9 + 399
+    users["crowded"] = lambda: become(STRANGER, range(last_group - 399, last_group + 1))
     for who, enter in users.items():
         for what, make, call in (("file", os.mknod, lambda fd: os.fchmod(fd, 0o2755)), ("directory", os.mkdir, lambda fd: os.fchmod(fd, 0o2755)),
                                  ("list", os.mknod, calls["set list"])):
@@ -420,11 +421,12 @@ def former_owners(a, b):
             wrong.append(what)
         os.close(fd)
     for what, _, error, call in (other for other in others if other[1] == "user"):
-        for group, wanted in (0, error), (4 * 10 ** 9 + 399, "ok"):
-            fd = given_away(f"crowded {what} {group}", os.mknod, 0, group, 0o4755)
-            os.chmod(f"{b}/crowded {what} {group}", 0o660)
+        for group, mode, wanted in (0, 0o660, error), (0, 0o606, "ok"), (last_group, 0o660, "ok"), (last_group, 0o646, error):
+            name = f"crowded {what} {group} {mode:o}"
+            fd = given_away(name, os.mknod, 0, group, 0o4755)
+            os.chmod(f"{b}/{name}", mode)
             if outcome(users["crowded"], lambda: call(fd)) != wanted:
-                wrong.append(f"{what} with many groups, of a file of group {group}")
+                wrong.append(name)
             os.close(fd)
     os.close(own)
     check(not wrong, f"these went by the former owner: {wrong}")

@@ -229,9 +229,15 @@ static uint32_t stored_groups(const struct fuse_request *request, uint32_t group
 static bool mode_may_allow(const struct fuse_request *request, const struct wire_attr *attr,
                            uint32_t wanted)
 {
-    return (attr->mode & wanted) == wanted ||
-           ((attr->mode >> 3 & wanted) == wanted &&
-            ((attr->flags & ATTR_ACL) || !is_outsider(request, attr->gid)));
+    const bool members = (attr->mode >> 3 & wanted) == wanted,
+               others = (attr->mode & wanted) == wanted;
+    char *status = attr->flags & ATTR_ACL ? NULL : fuse_caller_whole_status(request);
+    if (!status)
+        return members || others;
+    const bool is_member =
+        request->head.gid == attr->gid || shows_group(request, status, attr->gid);
+    mem_free(status);
+    return is_member ? members : others;
 }
 
 /* Do mode and ACL surely deny a stranger one of R_OK and W_OK? False if nobody may: servers have
