@@ -22,9 +22,11 @@
  *     of its daemons has lived for TRIAL_MS. It fails if it ends with an error, does not serve
  *     within START_MS, stops answering pings, or crashes twice. The keeper then runs the last
  *     program that has passed. At first that is its own, which may later be too old for the
- *     servers.
+ *     servers. A new program counts only if it belongs to root, to us, or to the owner of that one.
  * U3. Signals that come while no daemon listens wait for the next one: they stay blocked in it
- *     until it takes them.
+ *     until it takes them. If a daemon was to end the mount, so is the next one.
+ * U4. Neither we nor a daemon that starts look into the mount: nobody would answer. So the search
+ *     paths of the environment lose what lies there. A program that lies there gets no upgrade.
  *
  * Crash cases. The keeper is killed: the daemon sends what it keeps back, and ends, too. Without a
  * keeper, the next crash would lose that. Programs then get ENOTCONN until `claudefs mount` is
@@ -79,6 +81,7 @@ struct keeper {
     sigset_t signals;
     bool ready;     /* the mount is in use */
     bool gone_back; /* the program under our path cannot go on */
+    bool is_hidden; /* that path leads into the mount */
     uint32_t short_lives;
     uint32_t trial_crashes;
     int proven_fd; /* the last program that has passed its trial */
@@ -140,7 +143,7 @@ int keeper_servers_fd(const char *text)
 
 /* ---- the daemon's life ----------------------------------------------------------------------- */
 
-[[noreturn]] static void become_daemon(const struct keeper *keeper)
+[[noreturn]] static void become_daemon(const struct keeper *keeper, int program_fd)
 {
     const struct mount_serve *serve = keeper->serve;
     char fds[FDS_TEXT_BYTES];
@@ -175,9 +178,7 @@ int keeper_servers_fd(const char *text)
     sigemptyset(&child);
     sigaddset(&child, SIGCHLD);
     sigprocmask(SIG_UNBLOCK, &child, NULL);
-    if (!keeper->gone_back)
-        (void)process_exec(keeper->program, argv); /* it may be gone by now */
-    int result = process_exec(report_text("/proc/self/fd/%d", keeper->proven_fd), argv);
+    int result = process_exec_fd(program_fd, argv);
     fprintf(stderr, "claudefs: cannot run %s: %s\n", keeper->program, strerror(-result));
     _exit(EX_OSERR);
 }
@@ -233,7 +234,7 @@ static void watch(struct keeper *keeper, int pid, struct life *life)
     drop_answer();
     fuse_keep_hear(keeper->socket, &keeper->fds, &life->served);
     keeper->ready |= life->served;
-    if (life->hung && life->is_to_end)
+    if (life->is_to_end)
         (void)raise(SIGTERM); /* U3 */
 }
 
@@ -241,19 +242,22 @@ static void watch(struct keeper *keeper, int pid, struct life *life)
 static void pause_ms(const struct keeper *keeper, uint32_t ms)
 {
     const int signo = await_signal(keeper, ms);
-    const char *path = keeper->serve->path;
-    if ((signo == SIGTERM || signo == SIGINT) &&
-        fuse_front_unmount(path, fuse_device_number(path)) < 0)
-        (void)raise(signo); /* U3. Only a daemon finds a mount that has moved. */
+    if (signo != SIGTERM && signo != SIGINT)
+        return;
+    (void)!fuse_front_unmount(keeper->serve->path, keeper->fds.device_number);
+    (void)raise(signo); /* U3 */
 }
 
 static int give_up(const struct keeper *keeper, const char *why)
 {
     const char *path = keeper->serve->path;
+    char place[PATH_MAX];
+    if (keeper->ready) /* it may have moved, and another one may be there */
+        path = fuse_device_place(keeper->fds.device_number, path, place) ? place : NULL;
     /* By force: what a daemon has read is answered with an error then. */
-    int result = keeper->fds.device_count > 0 ? mount_end(path, MOUNT_END_FORCE) : 0;
+    int result = path && keeper->fds.device_count > 0 ? mount_end(path, MOUNT_END_FORCE) : 0;
     log_error("keeper-end", "path=%s why=\"%s\" unmount=%s effect=\"files there cannot be used\"",
-              path, why, result < 0 ? error_name(result) : "done");
+              keeper->serve->path, why, result < 0 ? error_name(result) : "done");
     return EX_SOFTWARE;
 }
 
@@ -261,11 +265,23 @@ static int give_up(const struct keeper *keeper, const char *why)
 static int trial_begin(const struct keeper *keeper)
 {
     struct stat proven, installed;
-    if (!keeper->ready || keeper->gone_back || fstat(keeper->proven_fd, &proven) < 0 ||
-        stat(keeper->program, &installed) < 0 ||
-        (proven.st_ino == installed.st_ino && proven.st_dev == installed.st_dev))
+    if (!keeper->ready || keeper->gone_back || keeper->is_hidden)
         return -1;
-    return open(keeper->program, O_PATH | O_CLOEXEC);
+    const int fd = open(keeper->program, O_PATH | O_CLOEXEC);
+    if (fd < 0)
+        return -1;
+    if (fstat(keeper->proven_fd, &proven) == 0 && fstat(fd, &installed) == 0 &&
+        (proven.st_ino != installed.st_ino || proven.st_dev != installed.st_dev)) {
+        const uid_t owner = installed.st_uid;
+        if (owner == 0 || owner == geteuid() || owner == proven.st_uid)
+            return fd;
+        log_warn(
+            "keeper-version",
+            "program=%s why=\"it is user %u's\" effect=\"the mount stays with its old version\"",
+            keeper->program, owner);
+    }
+    close(fd);
+    return -1;
 }
 
 /* U2. Why the program has failed, or NULL. It takes life->trial_fd. */
@@ -323,6 +339,47 @@ static int judge(struct keeper *keeper, const struct life *life)
     return -1;
 }
 
+/* U4. The variable is a list of paths, with colons between them. */
+static void drop_hidden(const char *name, const char *place)
+{
+    const char *value = getenv(name), *kept = NULL;
+    bool drops = false;
+    for (const char *at = value; at; at = *at ? at + 1 : NULL) {
+        const char *path = report_text("%.*s", (int)strcspn(at, ":"), at);
+        at += strlen(path);
+        if (path[0] == '/' && mount_would_hide(place, path))
+            drops = true;
+        else
+            kept = kept ? report_text("%s:%s", kept, path) : path;
+    }
+    if (drops && kept && *kept)
+        setenv(name, kept, 1);
+    else if (drops)
+        unsetenv(name);
+}
+
+/* Call it before the mount is made. These are what the loader, libc and our libraries look for. */
+static void avoid_the_mount(struct keeper *keeper)
+{
+    static const char *const names[] = {"LD_LIBRARY_PATH",
+                                        "LD_PRELOAD",
+                                        "LD_AUDIT",
+                                        "PATH",
+                                        "TZ",
+                                        "TZDIR",
+                                        "LOCPATH",
+                                        "GCONV_PATH",
+                                        "OPENSSL_CONF",
+                                        "OPENSSL_MODULES",
+                                        "OPENSSL_ENGINES",
+                                        "SSL_CERT_FILE",
+                                        "SSL_CERT_DIR",
+                                        "FI_PROVIDER_PATH"};
+    for (size_t i = 0; i < ARRAY_COUNT(names); i++)
+        drop_hidden(names[i], keeper->serve->path);
+    keeper->is_hidden = mount_would_hide(keeper->serve->path, keeper->program);
+}
+
 static int keeper_open(struct keeper *keeper)
 {
     int sockets[2];
@@ -331,6 +388,7 @@ static int keeper_open(struct keeper *keeper)
     if (result < 0)
         return result;
     keeper->program = report_text("%s/claudefs", dir);
+    avoid_the_mount(keeper);
     keeper->fds.memory = memfd_create("claudefs-mount", MFD_CLOEXEC);
     keeper->servers_fd = memfd_create("claudefs-servers", MFD_CLOEXEC);
     keeper->proven_fd = open("/proc/self/exe", O_PATH | O_CLOEXEC);
@@ -360,7 +418,7 @@ int keeper_run(const struct mount_serve *serve)
         fflush(NULL);
         int pid = fork();
         if (pid == 0)
-            become_daemon(&keeper);
+            become_daemon(&keeper, life.trial_fd >= 0 ? life.trial_fd : keeper.proven_fd);
         result = pid < 0 ? -errno : 0;
         if (own.ready_fd >= 0)
             close(own.ready_fd); /* who waits there must see the daemon's end */

@@ -219,7 +219,8 @@ int command_mount(const struct command_line *line)
             EX_USAGE,
             &(struct report){.what = "--fstab goes with neither --foreground nor --source",
                              .effect = "nothing was done"});
-    if (access("/proc/self/exe", F_OK) < 0)
+    const char *keeper = command_value(line, "keeper");
+    if (!keeper && access("/proc/self/exe", F_OK) < 0)
         return report_error(
             EX_UNAVAILABLE,
             &(struct report){.what = "cannot mount",
@@ -228,7 +229,6 @@ int command_mount(const struct command_line *line)
                              .effect = "nothing was done",
                              .fix = "mount -t proc proc /proc"});
     /* A daemon takes its keeper's path as it is. The mount may have moved since. */
-    const char *keeper = command_value(line, "keeper");
     const char *path = fstab || keeper ? line->arguments[1] : absolute(line->arguments[1]);
     if (!path)
         return EX_NOINPUT;

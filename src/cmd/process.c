@@ -134,6 +134,15 @@ int process_exec(const char *path, const char *const *argv)
     return -errno;
 }
 
+int process_exec_fd(int fd, const char *const *argv)
+{
+    char *const *words = (union words){.ours = argv}.theirs;
+    fexecve(fd, words, environ);
+    if (errno == ENOENT && fcntl(fd, F_SETFD, 0) == 0) /* the interpreter of a script opens it */
+        fexecve(fd, words, environ);
+    return -errno;
+}
+
 int process_exec_self(const char *const *argv)
 {
     return process_exec("/proc/self/exe", argv);

@@ -47,9 +47,11 @@ must_check int process_run(const char *const *argv);
 
 /* execv(3). Returns -errno if the program cannot be run. */
 int process_exec(const char *path, const char *const *argv);
+/* The same for an open file. */
+int process_exec_fd(int fd, const char *const *argv);
 
 /* Start the running program anew, even if its file was replaced. Returns -errno if that fails.
- * Linux then calls the process "exe"; one from /proc/self/fd gets a number. So main calls
+ * Linux then calls the process "exe"; one from a descriptor may get a number. So main calls
  * process_keep_name, for ps, top and pkill. */
 int process_exec_self(const char *const *argv);
 void process_keep_name(const char *name);

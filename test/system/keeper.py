@@ -481,6 +481,66 @@ def moved_away(demo):
         run("umount", "-l", f"{new}/place", ok=None)
 
 
+def gives_up_elsewhere(demo):
+    """A mount has moved, and another one has taken its place. Its keeper gives up, and unmounts only its own."""
+    with demo.second_mount(name="taken") as old:
+        keeper, new = demo.keeper_pid("taken"), f"{demo.base}/left"
+        os.mkdir(new)
+        run("mount", "--bind", old, new)
+        try:
+            run("umount", old)
+            with demo.second_mount(name="taken"):
+                hopeless(new, keeper)
+                check("hopeless" in os.listdir(old), "the other mount stays")
+        finally:
+            run("umount", "-l", new, ok=None)
+
+
+def planted(demo):
+    """The program of root's mount is removed, and a user puts his own there."""
+    mnt, target = f"{demo.base}/planted", f"{demo.base}/claudefs"
+    os.mkdir(mnt)
+    install(CLAUDEFS, target)
+    run(target, "mount", demo.status()["nodes"][0]["addr"], mnt, "--pid-file", f"{demo.base}/planted.pid")
+    try:
+        install(CLAUDEFS, target)
+        os.chown(target, 4321, 4321)
+        replaced(keeper := demo.keeper_pid("planted"))
+        os.listdir(mnt)
+        check(program_of(cluster.child(keeper)) != target, "root runs no program of a user")
+    finally:
+        run("umount", "-l", mnt)
+
+
+def paths_into_itself(demo):
+    """The program lies below its mount, and the environment names files there. Who looked for them would wait for himself."""
+    mnt = f"{demo.base}/shared"
+    os.mkdir(mnt)
+    install(CLAUDEFS, f"{mnt}/claudefs")
+    env = {"LD_LIBRARY_PATH": f"/none:{mnt}/lib", "OPENSSL_CONF": f"{mnt}/ssl", "TZ": f":{mnt}/zone"}
+    run(f"{mnt}/claudefs", "mount", demo.status()["nodes"][0]["addr"], mnt, "--pid-file", f"{demo.base}/shared.pid", env={**os.environ, **env})
+    keeper = demo.keeper_pid("shared")
+    try:
+        os.kill(cluster.child(keeper), signal.SIGKILL)
+        making = subprocess.Popen(["mkdir", f"{mnt}/by-shared"])
+        wait_for(lambda: making.poll() == 0, 20, "the next daemon to serve")
+        check(b"LD_LIBRARY_PATH=/none\0" in cluster.read(f"/proc/{cluster.child(keeper)}/environ"), "other directories stay")
+    finally:
+        run("umount", "-f", "-l", mnt)
+
+
+def killed_while_it_ends(demo):
+    with demo.second_mount(name="ending") as mnt:
+        keeper, top = demo.keeper_pid("ending"), os.open(mnt, os.O_PATH)
+        try:
+            os.kill(keeper, signal.SIGTERM)
+            wait_for(lambda: f"{mnt} " not in cluster.read_text("/proc/mounts"), 5, "the unmount")
+            os.kill(cluster.child(keeper), signal.SIGKILL)
+            wait_for(lambda: start_ticks(keeper) is None, 10, "the next daemon to end the mount")
+        finally:
+            os.close(top)
+
+
 def covered(demo):
     with demo.second_mount(name="covered") as mnt:
         keeper = demo.keeper_pid("covered")
@@ -575,7 +635,11 @@ def test():
     without_key_file(demo)
     with_hidden_key_file(demo)
     moved_away(demo)
+    paths_into_itself(demo)
+    killed_while_it_ends(demo)
     if os.geteuid() == 0:
+        gives_up_elsewhere(demo)
+        planted(demo)
         covered(demo)
         without_proc(demo)
     without_first_server(demo)

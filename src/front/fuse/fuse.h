@@ -16,6 +16,8 @@
  * If a daemon dies, its mount lives on in the next one, provided that a keeper process holds what
  * both need (struct fuse_keep_fds), and that it does not use FUSE_FEATURE_QUEUES. */
 
+#include <limits.h>
+
 #include "client/client.h"
 #include "front/fuse/feature.h"
 
@@ -39,8 +41,9 @@ struct fuse_keep_fds {
     int memory; /* a memory file, empty for the first daemon; -1: the daemon has no successor */
     int keeper; /* a socket for fuse_keep_hear; or -1 */
     int devices[FUSE_DEVICES_MAX];
-    uint32_t device_count; /* 0: nothing is mounted yet */
-    bool crashed;          /* the last daemon did, by itself */
+    uint32_t device_count;  /* 0: nothing is mounted yet */
+    uint32_t device_number; /* only in the keeper: as fuse_keep_device, once a daemon is ready */
+    bool crashed;           /* the last daemon did, by itself */
 };
 struct fuse_keep;
 /* Once per process. 0 or -errno; -ERR_WRONG_VERSION: another version of this program wrote the
@@ -50,7 +53,7 @@ must_check int fuse_keep_open(const struct fuse_keep_fds *fds, struct fuse_keep 
 struct client_kept *fuse_keep_client(struct fuse_keep *keep);
 /* All zero until the mount works. */
 const struct fuse_features *fuse_keep_features(const struct fuse_keep *keep);
-/* As fuse_device_number, when the mount was made. 0 before that. */
+/* The minor device number of the mount; the major one is 0. 0 before it is made. */
 uint32_t fuse_keep_device(const struct fuse_keep *keep);
 /* Does it continue an earlier daemon's mount? */
 bool fuse_keep_serves(const struct fuse_keep *keep);
@@ -99,8 +102,9 @@ struct fuse_options {
  * logged. */
 may_yield must_check int fuse_front_run(struct client *client, const struct fuse_options *options);
 
-/* The minor device number of the ClaudeFS at that place; the major one is 0. 0: there is none. */
-uint32_t fuse_device_number(const char *mountpoint);
+/* Where the ClaudeFS of that device is mounted: at mountpoint, or else at any place.
+ * False: nowhere. It reads the table of mounts. */
+bool fuse_device_place(uint32_t device, const char *mountpoint, char ret_place[PATH_MAX]);
 /* Ask the kernel to end the mount of that device at once for new users, and for good when nobody
  * uses it any more (lazily). It may have moved from mountpoint. Does not wait. For signal handlers
  * on the reactor. 0 or -errno; -EINVAL: it is not mounted; -EBUSY: another one lies on top. */

@@ -275,6 +275,8 @@ bool fuse_request_changes(const struct fuse_request *request);
 must_check int fuse_mount(const struct fuse_options *options, int *ret_fd);
 /* Look at the running kernel, and at the reactor. */
 void fuse_machine_look(struct fuse_machine *ret_machine);
+/* The minor device number of the ClaudeFS at that place. 0: there is none. */
+uint32_t fuse_device_number(const char *mountpoint);
 /* Is the descriptor one of that device? No file system is asked. */
 bool fuse_lies_on(int fd, uint32_t device);
 /* Call fn with each path at which all of that device is mounted, until it returns true. Blocks. */
@@ -284,7 +286,7 @@ must_check int fuse_readahead_set(uint32_t device);
 /* The next message of one byte on a socket, and the device's descriptor that came with it, or -EIO:
  * none came, or there is no message (*ret_kind is untouched then). flags: of recvmsg(2). */
 must_check int fuse_receive_fd(int socket, int flags, char *ret_kind);
-/* Send a message of one byte, and a descriptor unless fd is -1. 0 or -errno. */
+/* Send a message of one byte, and a descriptor. 0 or -errno. */
 int fuse_send_fd(int socket, char kind, int fd);
 /* Another descriptor of the same connection. The descriptor or -errno. */
 must_check int fuse_device_clone(int fd);

@@ -301,7 +301,7 @@ bool fuse_lies_on(int fd, uint32_t device)
 
 struct search {
     const char *mountpoint;
-    char place[PATH_MAX]; /* that one, or else the first one; empty: there is none */
+    char *place; /* that one, or else the first one; empty: there is none */
 };
 
 static bool note_place(void *context, const char *place)
@@ -309,8 +309,15 @@ static bool note_place(void *context, const char *place)
     struct search *search = context;
     const bool has_stayed = strcmp(place, search->mountpoint) == 0;
     if (has_stayed || !*search->place)
-        snprintf(search->place, sizeof search->place, "%s", place);
+        snprintf(search->place, PATH_MAX, "%s", place);
     return has_stayed;
+}
+
+bool fuse_device_place(uint32_t device, const char *mountpoint, char ret_place[PATH_MAX])
+{
+    ret_place[0] = '\0';
+    fuse_each_place(device, note_place, &(struct search){mountpoint, ret_place});
+    return ret_place[0] != '\0';
 }
 
 /* Root goes by the descriptor: a user may own a directory on the way, and put a link there. The
@@ -330,14 +337,13 @@ static int detach(int fd, char *place)
 
 int fuse_front_unmount(const char *mountpoint, uint32_t device)
 {
-    struct search search = {.mountpoint = mountpoint};
-    fuse_each_place(device, note_place, &search);
-    if (!*search.place)
+    char place[PATH_MAX];
+    if (!fuse_device_place(device, mountpoint, place))
         return -EINVAL;
-    const int fd = open(search.place, O_PATH | O_NOFOLLOW | O_CLOEXEC);
+    const int fd = open(place, O_PATH | O_NOFOLLOW | O_CLOEXEC);
     if (fd < 0)
         return -errno;
-    const int result = fuse_lies_on(fd, device) ? detach(fd, search.place) : -EBUSY;
+    const int result = fuse_lies_on(fd, device) ? detach(fd, place) : -EBUSY;
     close(fd);
     return result;
 }
