@@ -10,6 +10,7 @@ import concurrent.futures
 import os
 import random
 import shutil
+import signal
 import stat
 import sys
 import threading
@@ -174,12 +175,31 @@ def all_remove(demo, tops):
     check(slow <= TREE_FOLDERS // 4, "removals wait for each other in many directories")
 
 
+def slow_notifier(demo, other):
+    """A thread has looked at a file, another mount renames that, and the thread names it in a rename. The notifier is late, as on a
+    busy machine. That is no sign that one rename has found both names (front/fuse/moved.c)."""
+    notifier = cluster.child(cluster.child(demo.keeper_pid("other")))
+    for source, wanted in ("new/below", "ENOTDIR"), ("new", "ok"):
+        os.mkdir(f"{demo.mnt}/{wanted}")
+        os.mknod(f"{demo.mnt}/{wanted}/old")
+        fd = os.open(f"{other}/{wanted}", os.O_RDONLY)
+        os.stat("old", dir_fd=fd)
+        os.rename(f"{demo.mnt}/{wanted}/old", f"{demo.mnt}/{wanted}/new")
+        os.kill(notifier, signal.SIGSTOP)
+        (delay := threading.Timer(0.2, os.kill, (notifier, signal.SIGCONT))).start()
+        said = outcome(lambda: os.rename(source, "last", src_dir_fd=fd, dst_dir_fd=fd))
+        delay.join()
+        os.close(fd)
+        check(said == wanted, f"the rename of {source} says {said}")
+
+
 def test():
     seed = int(sys.argv[2]) if sys.argv[2:] else random.getrandbits(32)
     random.seed(seed)
     demo, counts, wrong = Cluster(), collections.Counter(), []
     with demo.second_mount() as other, concurrent.futures.ThreadPoolExecutor(2) as pool:
         both_remove(pool, [f"{mnt}/removed" for mnt in (demo.mnt, other)])
+        slow_notifier(demo, other)
         all_remove(demo, [demo.mnt, other])
         end = time.monotonic() + (float(sys.argv[1]) if sys.argv[1:] else 10)
         while time.monotonic() < end:

@@ -115,7 +115,9 @@ static may_yield int64_t kernel_writev(struct fuse_device *self, const struct io
         writer_put(&writer, parts[i].iov_base, parts[i].iov_len);
     CHECK(writer_ok(&writer));
     memcpy(&head, answer, sizeof head);
-    while (head.unique == 0 ? kernel.locked && head.error == FUSE_NOTIFY_INVAL_ENTRY : kernel.deaf)
+    const bool needs_root = head.unique == 0 && head.error == FUSE_NOTIFY_INVAL_ENTRY &&
+                            *(const uint64_t *)parts[1].iov_base == FUSE_ROOT_ID;
+    while (head.unique == 0 ? kernel.locked && needs_root : kernel.deaf)
         fiber_sleep(NS_PER_MS);
     if (head.unique == 0) /* it has no pages */
         return head.error == FUSE_NOTIFY_RETRIEVE ? -ENOENT : (int64_t)head.len;

@@ -54,7 +54,9 @@
  * Limits. Threads outside of the mount's pid namespace all have number 0 and count as one. Threads
  * whose numbers share a place may displace each other's row. A mkdir may get ESTALE in place of
  * EEXIST: if /proc does not show it, or if the first rename for a while begins just then. If the
- * daemon dies in a second try that has begun at the new name, that may get ESTALE, too. */
+ * daemon dies in a second try that has begun at the new name, that may get ESTALE, too. So may a
+ * rename after a look at the file's old name, if the notifier stands still for two seconds, or only
+ * the thread that has the notice for some milliseconds. */
 #include <string.h>
 #include <sys/stat.h>
 
@@ -67,6 +69,7 @@
 #define PROBE_NS    (50 * NS_PER_MS)
 #define CHANGING_NS (2 * NS_PER_S) /* a change may wait for the lease of another mount */
 #define FORGET_NS   (5 * NS_PER_MS)
+#define NO_NODE     UINT64_MAX
 
 static may_yield bool caller_renames(const struct fuse_request *request)
 {
@@ -246,10 +249,14 @@ static may_yield bool still_leads(struct fuse_request *request, const struct cli
     return result == 0 ? attr.ino == ino : result != -ENOENT && result != -ESTALE;
 }
 
-/* The thread's try may be at an end, and another one of this place begin, while we wait. */
-static may_yield bool is_forgotten(struct fuse_try *try, uint64_t wait_ns)
+/* The thread's try may be at an end, and another one of this place begin, while we wait. The time
+ * counts from when the notifier runs: a notice for no node shows that, since it needs no lock. */
+static may_yield bool is_forgotten(struct fuse_front *front, struct fuse_try *try, uint64_t wait_ns)
 {
     struct fuse_notice *notice = fuse_notice_get(try->notice);
+    struct fuse_notice *probe = fuse_forget_name(front, NO_NODE, slice_of("-", 1), 0);
+    (void)fuse_notice_await(probe, env_now_ns() + TRY_NS);
+    fuse_notice_put(probe);
     bool forgotten = fuse_notice_await(notice, env_now_ns() + wait_ns);
     if (forgotten && try->notice == notice) {
         try->notice = NULL;
@@ -272,7 +279,7 @@ static may_yield int check_again(const struct fuse_request *request,
         return -ENOENT;
     if (!try->notice)
         return 0;
-    bool forgotten = is_forgotten(try, FORGET_NS);
+    bool forgotten = is_forgotten(request->front, try, PROBE_NS); /* a mistake may be final here */
     if (!forgotten)
         return -ERR_CROSSED;
     end_try(try);
@@ -294,7 +301,7 @@ static may_yield int check_rename(struct fuse_request *request, const struct fus
     }
     note_try(request, &old, place);
     try->notice = fuse_forget_name(request->front, old.dir, old.name, 0);
-    return is_forgotten(try, FORGET_NS) ? 0 : -ERR_CROSSED;
+    return is_forgotten(request->front, try, FORGET_NS) ? 0 : -ERR_CROSSED;
 }
 
 /* Has an earlier daemon come so far with this request that it has waited for a notice? */
