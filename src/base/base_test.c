@@ -235,6 +235,20 @@ static void stock_against_model(void **state)
     mem_heap_destroy(heap);
 }
 
+/* gcc needs a flag for this (ADR-0081). */
+static void zero_clears_a_whole_union(void **state)
+{
+    for (uint32_t round = 0; round < 2; round++) {
+        union {
+            char first;
+            uint64_t words[8];
+        } value = {0};
+        volatile uint64_t *last = &value.words[7];
+        assert_int_equal(*last, 0);
+        *last = 1; /* the next round has the same place */
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -242,7 +256,7 @@ int main(void)
         cmocka_unit_test(errors_translate),          cmocka_unit_test(htable_against_array),
         cmocka_unit_test(cursors_are_sticky),        cmocka_unit_test(keys_compare_as_numbers),
         cmocka_unit_test(heap_counts_and_frees_all), cmocka_unit_test(bufs_are_aligned_and_reused),
-        cmocka_unit_test(stock_against_model),
+        cmocka_unit_test(stock_against_model),       cmocka_unit_test(zero_clears_a_whole_union),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
