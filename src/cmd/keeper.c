@@ -22,11 +22,12 @@
  *     of its daemons has lived for TRIAL_MS. It fails if it ends with an error, does not serve
  *     within START_MS, stops answering pings, or crashes twice. The keeper then runs the last
  *     program that has passed. At first that is its own, which may later be too old for the
- *     servers. A new program counts only if it belongs to root, to us, or to the owner of that one.
+ *     servers. A new program must belong to root, to us, or to the owner of the last one.
  * U3. Signals that come while no daemon listens wait for the next one: they stay blocked in it
  *     until it takes them. If a daemon was to end the mount, so is the next one.
- * U4. Neither we nor a daemon that starts look into the mount: nobody would answer. So the search
- *     paths of the environment lose what lies there. A program that lies there gets no upgrade.
+ * U4. Nobody serves the mount between two daemons. So the keeper and a starting daemon must not
+ *     look into it. The keeper removes the mount's directories from the search paths of the
+ *     environment. It looks for no new program if the mount hides the program's path.
  *
  * Crash cases. The keeper is killed: the daemon sends what it keeps back, and ends, too. Without a
  * keeper, the next crash would lose that. Programs then get ENOTCONN until `claudefs mount` is

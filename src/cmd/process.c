@@ -128,7 +128,7 @@ union words {
     char *const *theirs; /* execv changes nothing, its type is older than const */
 };
 
-int process_exec(const char *path, const char *const *argv)
+static int process_exec(const char *path, const char *const *argv)
 {
     execv(path, (union words){.ours = argv}.theirs);
     return -errno;

@@ -45,9 +45,7 @@ must_check int process_spawn(const struct process_spawn *spawn);
 /* Run a program of PATH to its end. Its exit code (127: it cannot be run), or -errno. */
 must_check int process_run(const char *const *argv);
 
-/* execv(3). Returns -errno if the program cannot be run. */
-int process_exec(const char *path, const char *const *argv);
-/* The same for an open file. */
+/* fexecve(3), also of a script. Returns -errno if the program cannot be run. */
 int process_exec_fd(int fd, const char *const *argv);
 
 /* Start the running program anew, even if its file was replaced. Returns -errno if that fails.

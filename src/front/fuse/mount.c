@@ -212,8 +212,8 @@ int fuse_mount(const struct fuse_options *options, int *ret_fd)
     return result;
 }
 
-/* Is it a mount of a whole ClaudeFS? */
-static bool may_be_ours(const struct mount_row *row)
+/* A bind mount of a directory is not. */
+static bool is_whole_claudefs(const struct mount_row *row)
 {
     return strcmp(row->type, "fuse.claudefs") == 0 && strcmp(row->root, "/") == 0;
 }
@@ -225,7 +225,7 @@ uint32_t fuse_device_number(const char *mountpoint)
     uint32_t device = 0;
     mount_table_open(&table);
     while (mount_table_next(&table, &row)) {
-        if (may_be_ours(&row) && strcmp(row.place, mountpoint) == 0)
+        if (is_whole_claudefs(&row) && strcmp(row.place, mountpoint) == 0)
             device = row.minor; /* the last one lies on top */
     }
     mount_table_close(&table);
@@ -239,7 +239,7 @@ void fuse_each_place(uint32_t device, bool (*fn)(void *context, const char *plac
     bool done = false;
     mount_table_open(&table);
     while (!done && mount_table_next(&table, &row))
-        done = may_be_ours(&row) && row.minor == device && fn(context, row.place);
+        done = is_whole_claudefs(&row) && row.minor == device && fn(context, row.place);
     mount_table_close(&table);
 }
 

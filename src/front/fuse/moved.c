@@ -54,9 +54,9 @@
  * Limits. Threads outside of the mount's pid namespace all have number 0 and count as one. Threads
  * whose numbers share a place may displace each other's row. A mkdir may get ESTALE in place of
  * EEXIST: if /proc does not show it, or if the first rename for a while begins just then. If the
- * daemon dies in a second try that has begun at the new name, that may get ESTALE, too. So may a
- * rename after a look at the file's old name, if the notifier stands still for two seconds, or only
- * the thread that has the notice for some milliseconds. */
+ * daemon dies in a second try that has begun at the new name, that may get ESTALE, too. A rename
+ * may get ESTALE after its thread has looked at the file's old name. That takes a notifier that
+ * stands still for two seconds, or one thread of it that is late by some milliseconds. */
 #include <string.h>
 #include <sys/stat.h>
 
