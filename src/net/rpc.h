@@ -90,7 +90,7 @@ struct rpc_async {
     struct rpc_conn *conn; /* over which it was sent */
     uint8_t *head; /* the encoded message while the connection is being made, or is jammed */
     uint32_t head_bytes;
-    bool late; /* its deadline passed while this process slept */
+    bool late; /* it gets no more time after its deadline (deadline_passed in rpc_client.c) */
 };
 void rpc_send(struct rpc *rpc, const struct net_addr *to, struct rpc_async *async);
 /* The call is under way, and its room is the caller's again. That may end its connection. */

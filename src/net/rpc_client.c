@@ -105,6 +105,7 @@ void rpc_call_answered(struct rpc_conn *rconn, struct msg *msg)
         msg_free(msg); /* its deadline has passed, or there was no such call */
         return;
     }
+    rconn->silent = false;
     if (rconn->peer)
         rconn->peer->way.heard = true;
     call_end(async, msg->header->status, msg);
@@ -186,7 +187,8 @@ void rpc_peer_change(struct rpc_peer *peer, struct conn *conn)
 }
 
 /* A process that was stopped, or waited long for a processor, finds its timers due before it reads
- * the answers that came meanwhile. They count. */
+ * the answers that came meanwhile. They count. Its next calls are overdue from the start, and get
+ * the same moment. A silent peer's do not: callers in a queue would take it one after the other. */
 static void deadline_passed(struct timer *timer)
 {
     struct rpc_async *async = container_of(timer, struct rpc_async, timer);
@@ -197,6 +199,8 @@ static void deadline_passed(struct timer *timer)
         timer_arm(timer, now_ns + CATCH_UP_NS);
         return;
     }
+    if (async->conn)
+        async->conn->silent = true;
     if (async->conn && !async->head)
         rpc_jam_begin(async->conn);
     rpc_withdraw(async);
@@ -218,7 +222,7 @@ static inline uint32_t call_begin(struct rpc *rpc, struct rpc_conn *rconn, struc
     async->rpc = rpc;
     async->conn = rconn;
     async->head = NULL;
-    async->late = false;
+    async->late = rconn && rconn->silent && call->deadline_ns && call->deadline_ns <= env_now_ns();
     call->reply = NULL;
     struct wire_header header = {
         .level = (uint16_t)level_for(rpc, rconn),

@@ -82,6 +82,7 @@ struct rpc_conn {
     uint64_t lane_of;    /* the session for which it reads, without being one of its connections */
     struct list calls;   /* not answered yet. During a jam, the last ones keep their requests */
     uint32_t refs;
+    bool silent;              /* a call has timed out, and none was answered since */
     bool greeted;             /* HELLO, or the answer to ours, has come */
     struct rpc_caller caller; /* for whom it speaks; known with the first message */
     bool relayed;             /* a server speaks for him */

@@ -2,7 +2,8 @@
 /* Goal: what a caller gave up on one connection is not begun after what it sends on the next one
  * (I6); whoever waits for a process that is known to be dead is told (rpc_cut); a server can ask
  * a client over the client's connection, until that ends; answers count that came while the
- * caller was stopped; requests that time out do not pile up before a slow peer.
+ * caller was stopped; overdue calls do not each wait for a silent peer; requests that time out do
+ * not pile up before a slow peer.
  * Method: two rpc objects that pass for one caller, as the ends of its older and its newer
  * connection would, and a server that counts. */
 #include <setjmp.h>
@@ -279,6 +280,39 @@ static void test_stopped(void **state)
     for (uint32_t i = 0; i < PINGS_MAX; i++)
         assert_int_equal(world.results[i], 0);
     assert_int_equal(world.served, PINGS_MAX);
+}
+
+/* Calls whose time was over before they began, one after the other. Returns how long they took. */
+static uint64_t ping_overdue(struct world *world, struct rpc *rpc, int wanted)
+{
+    const struct wire_ping_req body = {0};
+    const uint64_t begin_ns = env_now_ns();
+    for (uint32_t i = 0; i < 100; i++) {
+        struct rpc_call call = {.type = RPC_PING, .body = &body, .deadline_ns = 1};
+        assert_int_equal(rpc_call(rpc, &world->addr, &call), wanted);
+        rpc_call_fini(&call);
+    }
+    return env_now_ns() - begin_ns;
+}
+
+static void come_overdue(void *arg)
+{
+    struct world *world = arg;
+    struct rpc *rpc = caller(5, 0);
+    ping(world, rpc);
+    world->deaf = true;
+    assert_true(ping_overdue(world, rpc, -ERR_TIMED_OUT) < 100 * NS_PER_MS);
+    fiber_sleep(NS_PER_S); /* until the server has had them all */
+    world->deaf = false;
+    ping(world, rpc);
+    (void)ping_overdue(world, rpc, 0); /* so does a process that was stopped between two calls */
+    world->done = true;
+}
+
+static void test_overdue(void **state)
+{
+    struct world world;
+    world_run(&world, come_overdue);
 }
 
 /* ---- a server asks a client ----------------------------------------------------------------- */
@@ -729,6 +763,7 @@ int main(void)
                                        cmocka_unit_test(test_cut),
                                        cmocka_unit_test(test_fabric_wait),
                                        cmocka_unit_test(test_stopped),
+                                       cmocka_unit_test(test_overdue),
                                        cmocka_unit_test(test_asked_back),
                                        cmocka_unit_test(test_lost_while_asked),
                                        cmocka_unit_test(test_little_memory),
