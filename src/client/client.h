@@ -22,6 +22,7 @@ struct client;
 struct client_file;
 struct client_kept;
 
+#define CLIENT_IO_TIMEOUT_NS (60 * NS_PER_S)
 struct client_options {
     uint64_t io_timeout_ns; /* 0: 60 s */
     bool hard;              /* retry for ever instead of -EIO */

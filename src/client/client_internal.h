@@ -32,7 +32,6 @@ enum {
     CLIENT_STATES = 4096,
     CLIENT_RECALLS = 4096,
 };
-#define CLIENT_IO_TIMEOUT_NS  (60 * NS_PER_S)
 #define CLIENT_BACKOFF_MIN_NS NS_PER_MS
 #define CLIENT_BACKOFF_MAX_NS (50 * NS_PER_MS)
 #define CLIENT_LAZY_NS        NS_PER_S          /* a modification time is sent this late at most */

@@ -145,6 +145,8 @@ static const struct command_option mount_options[] = {
     {"ready-fd", 0, "FD", "with --foreground: write \"ok\" to this pipe once it is usable"},
     {"keeper", 0, "FDS", "how a mount starts its own daemons: what the last one has left"},
     {"servers-fd", 0, "FD", "with --keeper: the servers that the last daemon knew"},
+    {"cache-fd", 0, "FD", "with --keeper: the cache_dir, wherever it is by now"},
+    {"kept-fd", 0, "FD", "with --keeper: its file of writes that are not sent"},
     OPTIONS_END,
 };
 static const struct command_option umount_options[] = {

@@ -310,6 +310,12 @@ EVENT("keeper-restart", "The process that serves a mount was killed, or has cras
       "The next one goes on at once. Open files stay open.",
       "After signal=9, look in dmesg for a lack of memory. Signals 6 and 11 are bugs: report them "
       "with a claudefs support bundle.")
+EVENT(
+    "keeper-start", "The next process of a running mount cannot start.",
+    "Programs wait. The keeper tries again for io_timeout, or for ever with the option hard. Then "
+    "the mount ends, and what it has not sent is lost.",
+    "Remove the cause that this line or the one before it names. If no process is allowed, end "
+    "some of this user's.")
 EVENT("keeper-version", "The newly installed program cannot take over the running mount.",
       "The mount goes on with the old version.", "Unmount and mount again to get the new one.")
 EVENT("keeper-end", "The keeper has given up starting a process for its mount.",

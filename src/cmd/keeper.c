@@ -9,7 +9,7 @@
  *
  *     keeper --starts--> daemon --devices, "ready"--> (socket, read when the daemon has ended)
  *        |<-- unmounted, or it could not mount: the keeper ends with the same exit code
- *        |<-- killed, crashed, or ended for another one (SIGUSR2): start the next
+ *        |<-- killed, crashed, ended for another one (SIGUSR2), or could not go on: start the next
  *
  * The daemon leaves in the memory files what the next one needs: its work (front/fuse/keep.c), its
  * key, and where the servers are (mount_servers.h).
@@ -28,15 +28,20 @@
  * U4. Nobody serves the mount between two daemons. So the keeper and a starting daemon must not
  *     look into it. The keeper removes the mount's directories from the search paths of the
  *     environment. It looks for no new program if the mount hides the program's path.
+ * U5. The memory has bytes that programs were told are written. So the keeper waits for a daemon as
+ *     a daemon waits for servers: for io_timeout, or for ever with the option hard. A start
+ *     *fails* if there is no process for it, or if the daemon does not serve or lives for less than
+ *     SHORT_LIFE_MS. The keeper pauses longer after each failure. It gives up when that time is
+ *     over and FAILURES_MAX starts in a row have failed. It then unmounts, so that programs get
+ *     errors and do not hang. A start that hangs is ended after half of that time, and counts as
+ *     half of these failures. After an unmount or SIGTERM, only the failures count.
  *
  * Crash cases. The keeper is killed: the daemon sends what it keeps back, and ends, too. Without a
  * keeper, the next crash would lose that. Programs then get ENOTCONN until `claudefs mount` is
- * called for the same place; they do not write into the directory below. Daemons die before they
- * serve, or within SHORT_LIFE_MS, one after the other: the keeper waits longer each time, and after
- * SHORT_LIVES_MAX of them unmounts, so that programs get errors and do not hang.
+ * called for the same place; they do not write into the directory below.
  *
- * Limits. A daemon that hangs is noticed only on trial, and only if its reactor stands still.
- * Kill any other one. */
+ * Limits. A daemon that has begun to serve and then hangs is noticed only on trial, and only if its
+ * reactor stands still. Kill any other one. */
 #include "cmd/keeper.h"
 
 #include <errno.h>
@@ -62,8 +67,8 @@
 
 enum {
     SHORT_LIFE_MS = 500,
-    SHORT_LIVES_MAX = 12, /* in about ten seconds */
-    START_MS = 5000,      /* a mount that is silent for twice as long loses its locks */
+    FAILURES_MAX = 12, /* in about ten seconds */
+    START_MS = 5000,   /* a mount that is silent for twice as long loses its locks */
     PING_MS = 1000,
     PINGS_MAX = 7, /* without an answer; a count, because the keeper may be frozen, too */
     TRIAL_MS = 600000,
@@ -80,10 +85,13 @@ struct keeper {
     int socket;               /* the keeper's end */
     int servers_fd;
     sigset_t signals;
-    bool ready;     /* the mount is in use */
-    bool gone_back; /* the program under our path cannot go on */
-    bool is_hidden; /* that path leads into the mount */
-    uint32_t short_lives;
+    bool ready;           /* the mount is in use */
+    bool gone_back;       /* the program under our path cannot go on */
+    bool is_hidden;       /* that path leads into the mount */
+    bool is_to_end;       /* a signal has asked for the unmount */
+    uint64_t patience_ms; /* U5 */
+    uint32_t failures;    /* in a row */
+    uint64_t failing_since_ms;
     uint32_t trial_crashes;
     int proven_fd; /* the last program that has passed its trial */
 };
@@ -91,7 +99,6 @@ struct keeper {
 /* Of one daemon. */
 struct life {
     int trial_fd;   /* its program, if that is on trial; else -1 */
-    bool is_to_end; /* a signal has asked for the unmount */
     bool served;    /* it has said that it is ready */
     bool hung;      /* the keeper has killed it */
     bool answers;   /* it has answered a ping; older versions never do */
@@ -136,7 +143,7 @@ int keeper_parse(const char *text, struct fuse_keep_fds *ret_fds)
     return 0;
 }
 
-int keeper_servers_fd(const char *text)
+int keeper_fd(const char *text)
 {
     const int fd = text ? (int)strtol(text, NULL, 10) : -1;
     return fd > STDERR_FILENO && fcntl(fd, F_SETFD, FD_CLOEXEC) == 0 ? fd : -1;
@@ -144,22 +151,29 @@ int keeper_servers_fd(const char *text)
 
 /* ---- the daemon's life ----------------------------------------------------------------------- */
 
+/* Adds the option to argv if there is such a descriptor. Returns the new count. */
+static uint32_t pass_fd(const char **argv, uint32_t count, const char *option, int fd)
+{
+    if (fd < 0)
+        return count;
+    fcntl(fd, F_SETFD, 0);
+    argv[count] = option;
+    argv[count + 1] = report_text("%d", fd);
+    return count + 2;
+}
+
 [[noreturn]] static void become_daemon(const struct keeper *keeper, int program_fd)
 {
     const struct mount_serve *serve = keeper->serve;
     char fds[FDS_TEXT_BYTES];
     sigset_t child;
-    const char *argv[18] = {keeper->program, "mount", "--foreground", "--keeper", fds};
+    const char *argv[22] = {keeper->program, "mount", "--foreground", "--keeper", fds};
     uint32_t count = 5;
     fds_print(&keeper->fds, fds);
-    argv[count++] = "--servers-fd";
-    argv[count++] = report_text("%d", keeper->servers_fd);
-    fcntl(keeper->servers_fd, F_SETFD, 0);
-    if (serve->ready_fd >= 0) {
-        argv[count++] = "--ready-fd";
-        argv[count++] = report_text("%d", serve->ready_fd);
-        fcntl(serve->ready_fd, F_SETFD, 0);
-    }
+    count = pass_fd(argv, count, "--servers-fd", keeper->servers_fd);
+    count = pass_fd(argv, count, "--ready-fd", serve->ready_fd);
+    count = pass_fd(argv, count, "--cache-fd", serve->cache.dir);
+    count = pass_fd(argv, count, "--kept-fd", serve->cache.kept);
     argv[count++] = "--source";
     argv[count++] = serve->source;
     if (serve->options) {
@@ -179,6 +193,8 @@ int keeper_servers_fd(const char *text)
     sigemptyset(&child);
     sigaddset(&child, SIGCHLD);
     sigprocmask(SIG_UNBLOCK, &child, NULL);
+    if (keeper->is_to_end)
+        (void)raise(SIGTERM); /* U3 */
     int result = process_exec_fd(program_fd, argv);
     fprintf(stderr, "claudefs: cannot run %s: %s\n", keeper->program, strerror(-result));
     _exit(EX_OSERR);
@@ -209,18 +225,34 @@ static void drop_answer(void)
     (void)sigtimedwait(&answer, NULL, &(struct timespec){0}); /* there may be none */
 }
 
+/* Kills the daemon if it hangs. Returns at which age to look again, or UINT64_MAX. */
+static uint64_t look(struct keeper *keeper, int pid, struct life *life)
+{
+    const uint64_t start_ms = MAX(keeper->patience_ms / 2, (uint64_t)START_MS); /* U5 */
+    if (life->hung || !keeper->ready)
+        return UINT64_MAX;
+    if (life->trial_fd >= 0 && life->ms < TRIAL_MS) {
+        ping(keeper, pid, life);
+        return life->ms + PING_MS;
+    }
+    if (life->ms < start_ms)
+        return keeper->patience_ms == UINT64_MAX ? UINT64_MAX : start_ms;
+    fuse_keep_hear(keeper->socket, &keeper->fds, &life->served);
+    life->hung = !life->served;
+    if (life->hung)
+        kill(pid, SIGKILL);
+    return UINT64_MAX;
+}
+
 /* Until the daemon has ended. Signals are passed on. */
 static void watch(struct keeper *keeper, int pid, struct life *life)
 {
     const uint64_t begun_ms = process_now_ms();
-    for (uint64_t ping_ms = 0;;) {
-        const bool on_trial = life->trial_fd >= 0 && !life->hung && life->ms < TRIAL_MS;
-        if (on_trial && life->ms >= ping_ms) {
-            ping(keeper, pid, life);
-            ping_ms = life->ms + PING_MS;
-        }
-        const int signo = on_trial ? await_signal(keeper, ping_ms - life->ms)
-                                   : sigwaitinfo(&keeper->signals, NULL);
+    for (uint64_t look_ms = 0;;) {
+        if (life->ms >= look_ms)
+            look_ms = look(keeper, pid, life);
+        const int signo = look_ms < UINT64_MAX ? await_signal(keeper, look_ms - life->ms)
+                                               : sigwaitinfo(&keeper->signals, NULL);
         life->ms = process_now_ms() - begun_ms;
         if (waitpid(pid, &life->status, WNOHANG) == pid)
             break;
@@ -230,23 +262,26 @@ static void watch(struct keeper *keeper, int pid, struct life *life)
         } else if (signo > 0 && signo != SIGCHLD) {
             kill(pid, signo);
         }
-        life->is_to_end |= signo == SIGTERM || signo == SIGINT;
+        keeper->is_to_end |= signo == SIGTERM || signo == SIGINT;
     }
     drop_answer();
     fuse_keep_hear(keeper->socket, &keeper->fds, &life->served);
     keeper->ready |= life->served;
-    if (life->is_to_end)
-        (void)raise(SIGTERM); /* U3 */
+}
+
+/* Then its device number may be another mount's. */
+static bool is_unmounted(const struct keeper *keeper)
+{
+    return keeper->fds.device_count == 0 || fuse_device_has_ended(keeper->fds.devices[0]);
 }
 
 /* Wait before the next start. An end that is asked for meanwhile needs no daemon. */
-static void pause_ms(const struct keeper *keeper, uint32_t ms)
+static void pause_ms(struct keeper *keeper, uint64_t ms)
 {
     const int signo = await_signal(keeper, ms);
-    if (signo != SIGTERM && signo != SIGINT)
-        return;
-    (void)!fuse_front_unmount(keeper->serve->path, keeper->fds.device_number);
-    (void)raise(signo); /* U3 */
+    keeper->is_to_end |= signo == SIGTERM || signo == SIGINT;
+    if (keeper->is_to_end && !is_unmounted(keeper))
+        (void)!fuse_front_unmount(keeper->serve->path, keeper->fds.device_number);
 }
 
 static int give_up(const struct keeper *keeper, const char *why)
@@ -256,7 +291,7 @@ static int give_up(const struct keeper *keeper, const char *why)
     if (keeper->ready) /* it may have moved, and another one may be there */
         path = fuse_device_place(keeper->fds.device_number, path, place) ? place : NULL;
     /* By force: what a daemon has read is answered with an error then. */
-    int result = path && keeper->fds.device_count > 0 ? mount_end(path, MOUNT_END_FORCE) : 0;
+    int result = path && !is_unmounted(keeper) ? mount_end(path, MOUNT_END_FORCE) : 0;
     log_error("keeper-end", "path=%s why=\"%s\" unmount=%s effect=\"files there cannot be used\"",
               keeper->serve->path, why, result < 0 ? error_name(result) : "done");
     return EX_SOFTWARE;
@@ -305,6 +340,31 @@ static const char *trial_end(struct keeper *keeper, const struct life *life)
     return keeper->trial_crashes >= 2 ? "it has crashed twice" : NULL;
 }
 
+/* U5. A start that began ms ago has failed. Returns an exit code, or -1: start the next one. */
+static int fail(struct keeper *keeper, uint32_t weight, uint64_t ms)
+{
+    const uint64_t now_ms = process_now_ms();
+    if (keeper->failures == 0)
+        keeper->failing_since_ms = now_ms - ms;
+    keeper->failures = MIN(keeper->failures + weight, (uint32_t)FAILURES_MAX);
+    const bool is_over = keeper->is_to_end || is_unmounted(keeper) ||
+                         now_ms - keeper->failing_since_ms >= keeper->patience_ms;
+    if (is_over && keeper->failures == FAILURES_MAX)
+        return give_up(keeper, "no daemon goes on");
+    if (keeper->failures > 1 && weight == 1)
+        pause_ms(keeper, MIN((uint64_t)PAUSE_MIN_MS << keeper->failures, (uint64_t)PAUSE_MAX_MS));
+    return -1;
+}
+
+static int fail_to_start(struct keeper *keeper, const char *why, uint32_t weight, uint64_t ms)
+{
+    if (!keeper->ready)
+        return give_up(keeper, why);
+    log_warn("keeper-start", "path=%s why=\"%s\" effect=\"programs wait, and nothing is lost yet\"",
+             keeper->serve->path, why);
+    return fail(keeper, weight, ms);
+}
+
 /* The daemon has ended. Returns an exit code, or -1: start the next one. */
 static int judge(struct keeper *keeper, const struct life *life)
 {
@@ -315,13 +375,21 @@ static int judge(struct keeper *keeper, const struct life *life)
                  "program=%s why=\"%s\" effect=\"the mount stays with its old version\"",
                  keeper->program, why);
         keeper->gone_back = true;
-        keeper->short_lives = 0;
+        keeper->failures = 0;
         return -1;
     }
+    if (life->hung && code != EX_OK)
+        return fail_to_start(keeper, "the daemon has not begun to serve in time", FAILURES_MAX / 2,
+                             life->ms);
+    if (code > 0 && code != EX_TEMPFAIL && keeper->ready && !life->served)
+        return fail_to_start(keeper, "the daemon has ended with an error", 1, life->ms);
     if (code >= 0 && code != EX_TEMPFAIL)
         return code;
     if (!keeper->ready)
         return give_up(keeper, "the daemon died before the mount was ready");
+    const bool is_short = !life->served || life->ms < SHORT_LIFE_MS;
+    if (!is_short)
+        keeper->failures = 0;
     if (code == EX_TEMPFAIL) {
         keeper->gone_back = false; /* perhaps there is another program by now */
         keeper->trial_crashes = 0;
@@ -329,15 +397,9 @@ static int judge(struct keeper *keeper, const struct life *life)
         return -1;
     }
     keeper->fds.crashed = WTERMSIG(status) != SIGKILL;
-    const bool is_short = !life->served || life->ms < SHORT_LIFE_MS;
-    keeper->short_lives = is_short ? keeper->short_lives + 1 : 0;
     log_warn("keeper-restart", "path=%s signal=%d life_ms=%llu effect=\"the next daemon goes on\"",
              keeper->serve->path, WTERMSIG(status), (unsigned long long)life->ms);
-    if (keeper->short_lives == SHORT_LIVES_MAX)
-        return give_up(keeper, "daemons die again and again");
-    if (keeper->short_lives > 1)
-        pause_ms(keeper, MIN(PAUSE_MIN_MS << keeper->short_lives, PAUSE_MAX_MS));
-    return -1;
+    return is_short ? fail(keeper, 1, life->ms) : -1;
 }
 
 /* U4. The variable is a list of paths, with colons between them. */
@@ -398,6 +460,8 @@ static int keeper_open(struct keeper *keeper)
         return -errno;
     keeper->socket = sockets[0];
     keeper->fds.keeper = sockets[1];
+    (void)signal(SIGPIPE, SIG_IGN); /* a log that takes no more must not end the mount */
+    (void)signal(SIGXFSZ, SIG_IGN);
     sigemptyset(&keeper->signals);
     sigaddset(&keeper->signals, SIGCHLD);
     sigaddset(&keeper->signals, SIGTERM);
@@ -407,29 +471,33 @@ static int keeper_open(struct keeper *keeper)
     return sigprocmask(SIG_BLOCK, &keeper->signals, NULL) < 0 ? -errno : 0; /* U3 */
 }
 
-int keeper_run(const struct mount_serve *serve)
+static const char *no_process_text(int error)
+{
+    return error == -EAGAIN ? "no further process is allowed" : error_text(error);
+}
+
+int keeper_run(const struct mount_serve *serve, uint64_t patience_ms)
 {
     struct mount_serve own = *serve;
-    struct keeper keeper = {.pid = getpid(), .serve = &own};
-    int exit_code = -1;
+    struct keeper keeper = {.pid = getpid(), .serve = &own, .patience_ms = patience_ms};
     program_log_start();
-    int result = keeper_open(&keeper);
-    while (result >= 0 && exit_code < 0) {
+    const int result = keeper_open(&keeper);
+    int exit_code = result < 0 ? give_up(&keeper, error_text(result)) : -1;
+    while (exit_code < 0) {
         struct life life = {.trial_fd = trial_begin(&keeper)};
         fflush(NULL);
-        int pid = fork();
+        const int pid = fork(), error = -errno;
         if (pid == 0)
             become_daemon(&keeper, life.trial_fd >= 0 ? life.trial_fd : keeper.proven_fd);
-        result = pid < 0 ? -errno : 0;
         if (own.ready_fd >= 0)
             close(own.ready_fd); /* who waits there must see the daemon's end */
         own.ready_fd = -1;
-        if (result < 0)
-            break;
-        watch(&keeper, pid, &life);
-        exit_code = judge(&keeper, &life);
+        if (pid > 0)
+            watch(&keeper, pid, &life);
+        else if (life.trial_fd >= 0)
+            close(life.trial_fd);
+        exit_code =
+            pid > 0 ? judge(&keeper, &life) : fail_to_start(&keeper, no_process_text(error), 1, 0);
     }
-    if (exit_code >= 0)
-        return exit_code;
-    return give_up(&keeper, error_text(result));
+    return exit_code;
 }

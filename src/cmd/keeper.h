@@ -5,12 +5,12 @@
 #include "cmd/mount_serve.h"
 
 /* Serve a mount by daemons, one after the other, until it is unmounted (theory in keeper.c).
- * Returns an exit code. */
-int keeper_run(const struct mount_serve *serve);
+ * patience_ms: how long daemons may fail to start; UINT64_MAX: for ever. Returns an exit code. */
+int keeper_run(const struct mount_serve *serve, uint64_t patience_ms);
 
 /* For the daemon, the value of --keeper. 0 or -EINVAL. */
 must_check int keeper_parse(const char *text, struct fuse_keep_fds *ret_fds);
-/* The same for --servers-fd, which may be NULL. -1: there is no such descriptor. */
-int keeper_servers_fd(const char *text);
+/* The same for an option with one descriptor. text may be NULL. -1: there is no such descriptor. */
+int keeper_fd(const char *text);
 
 #endif

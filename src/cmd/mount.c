@@ -182,7 +182,7 @@ static const char *absolute(const char *path)
 }
 
 /* This process is the keeper. */
-static int keep(const struct mount_serve *serve)
+static int keep(struct mount_serve *serve)
 {
     struct mount_options options;
     int exit_code = refuse_login(serve->addresses, serve->source, serve->path);
@@ -192,9 +192,12 @@ static int keep(const struct mount_serve *serve)
         exit_code = make_way(serve->path);
     if (exit_code != EX_OK)
         return exit_code;
-    const char *why = options.cache_dir ? mount_cache_claim(options.cache_dir, serve->path) : NULL;
+    const char *why =
+        options.cache_dir ? mount_cache_claim(options.cache_dir, serve->path, &serve->cache) : NULL;
+    const uint64_t timeout_ns =
+        options.io_timeout_ns ? options.io_timeout_ns : CLIENT_IO_TIMEOUT_NS;
     if (!why)
-        return keeper_run(serve);
+        return keeper_run(serve, options.hard ? UINT64_MAX : timeout_ns / NS_PER_MS);
     process_ready_say(serve->ready_fd, why);
     return report_error(EX_CANTCREAT, &(struct report){.what = "cannot mount",
                                                        .where = serve->path,
@@ -240,7 +243,9 @@ int command_mount(const struct command_line *line)
             .path = path,
             .options = command_value(line, "options"),
             .ready_fd = process_ready_fd(command_value(line, "ready-fd")),
-            .servers_fd = keeper_servers_fd(command_value(line, "servers-fd")),
+            .servers_fd = keeper_fd(command_value(line, "servers-fd")),
+            .cache = {keeper_fd(command_value(line, "cache-fd")),
+                      keeper_fd(command_value(line, "kept-fd"))},
         };
         if (keeper)
             return keeper_parse(keeper, &serve.fds) == 0 ? mount_serve(&serve) : EX_USAGE;

@@ -17,7 +17,7 @@
  * Invariants.
  * D1. The directory is the user's own, and closed to others. Files are opened relative to it.
  * D2. The keeper locks the directory, so it is one mount's. The daemon locks `kept`, since it may
- *     outlive its keeper for a moment.
+ *     outlive its keeper for a moment, and a keeper of an older version passes on no lock.
  * D3. The kernel writes a mapped file back in any order. So a file that is in use counts only in
  *     the same boot. A sealed one was flushed and has a checksum. It is unsealed on the disk before
  *     it is changed.
@@ -26,6 +26,9 @@
  * D5. If a store into the file fails (SIGBUS), the daemon copies it to the keeper's memory and
  *     ends, and the next one goes on there. That memory names a session only if it is the one that
  *     counts, so the session is copied last.
+ * D6. The keeper holds the directory and `kept` open. So the next daemon finds what is not sent,
+ *     also if they were moved or removed. If the directory has been opened to others, it caches no
+ *     data there.
  *
  * Limits. The machine dies: what was not fsynced is lost, as without a cache_dir. A daemon that
  * cannot read the file back ends the mount. A disk that hangs holds up the daemon's stores. */
@@ -70,16 +73,30 @@ static struct {
 /* ---- the directory --------------------------------------------------------------------------- */
 
 /* D1 */
-static const char *dir_open(const char *path, int *ret_dir)
+static bool is_closed(int dir)
 {
     struct stat status;
+    return fstat(dir, &status) == 0 && linux_file_is_own(&status, 077);
+}
+
+static const char *dir_open(const char *path, int *ret_dir)
+{
     const int dir = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (dir < 0 || fstat(dir, &status) < 0)
+    if (dir < 0)
         return report_text("cache_dir %s: %s", path, strerror(errno));
-    if (!linux_file_is_own(&status, 077))
+    if (!is_closed(dir))
         return report_text("cache_dir %s must be yours, and closed to others (chmod 700)", path);
     *ret_dir = dir;
     return NULL;
+}
+
+static int file_open(int dir, const char *name)
+{
+    if (!is_closed(dir)) {
+        errno = EACCES;
+        return -1;
+    }
+    return openat(dir, name, O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
 }
 
 static const char *lock(int fd, const char *path)
@@ -95,20 +112,19 @@ static const char *lock(int fd, const char *path)
     return NULL;
 }
 
-const char *mount_cache_claim(const char *path, const char *mountpoint)
+const char *mount_cache_claim(const char *path, const char *mountpoint,
+                              struct mount_cache_fds *ret_fds)
 {
-    int dir = -1;
     if (mkdir(path, 0700) < 0 && errno != EEXIST)
         return report_text("cache_dir %s cannot be made: %s", path, strerror(errno));
     if (mount_would_hide(mountpoint, path))
         return report_text("cache_dir %s would be hidden by the mount", path);
-    const char *why = dir_open(path, &dir);
-    return why ? why : lock(dir, path); /* D2 */
-}
-
-static int file_open(const char *name)
-{
-    return openat(cache.dir, name, O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
+    const char *why = dir_open(path, &ret_fds->dir);
+    if (!why)
+        why = lock(ret_fds->dir, path); /* D2 */
+    if (!why)
+        ret_fds->kept = file_open(ret_fds->dir, "kept"); /* else the daemon says why */
+    return why;
 }
 
 static void warn(const char *name, int error, const char *effect)
@@ -121,7 +137,7 @@ struct disk *mount_cache_disk(uint64_t bytes)
 {
     struct disk *disk = NULL;
     bytes = round_down(bytes, (uint64_t)CACHE_SEGMENT_BYTES);
-    const int fd = file_open("data");
+    const int fd = file_open(cache.dir, "data");
     int result = fd < 0 || ftruncate(fd, (off_t)bytes) < 0 ? -errno : 0;
     if (result == 0)
         result = disk_open_part(report_text("/proc/self/fd/%d", fd), 0, bytes, 0, &disk);
@@ -259,9 +275,9 @@ static int begin_anew(void)
     return result;
 }
 
-static const char *kept_open(bool resumes)
+static const char *kept_open(int held, bool resumes)
 {
-    cache.file = file_open("kept");
+    cache.file = held >= 0 ? held : file_open(cache.dir, "kept");
     int result = cache.file < 0 ? -errno : 0;
     const char *why = result == 0 ? lock(cache.file, cache.path) : NULL;
     if (why)
@@ -280,19 +296,20 @@ static const char *kept_open(bool resumes)
     return NULL;
 }
 
-const char *mount_cache_open(const char *path, bool resumes, struct client_kept **kept)
+const char *mount_cache_open(const char *path, struct mount_cache_fds fds, bool resumes,
+                             struct client_kept **kept)
 {
     const bool in_keeper = resumes && (*kept)->secret != 0; /* D5 */
     cache.path = path;
-    cache.dir = -1;
+    cache.dir = fds.dir; /* D6 */
     cache.keepers = *kept;
-    const char *why = dir_open(path, &cache.dir);
+    const char *why = fds.dir >= 0 ? NULL : dir_open(path, &cache.dir);
     if (in_keeper) {
         warn("kept", -EIO, "writes that are not sent end with the mount");
         return NULL;
     }
     if (!why)
-        why = kept_open(resumes);
+        why = kept_open(fds.kept, resumes);
     if (why || !cache.mapped)
         return why;
     /* So that no page has to be read back from a disk that fails. Users may lack the right. */

@@ -9,13 +9,21 @@
 struct client_kept;
 struct disk;
 
+/* What the keeper holds open for its daemons. -1: it has none, so the daemon goes by the path. */
+struct mount_cache_fds {
+    int dir;
+    int kept;
+};
+
 /* For the keeper: make the directory if need be, and have it for as long as this process lives.
  * NULL, or why that cannot be. */
-const char *mount_cache_claim(const char *path, const char *mountpoint);
+const char *mount_cache_claim(const char *path, const char *mountpoint,
+                              struct mount_cache_fds *ret_fds);
 
 /* For the daemon, once. *kept: what the keeper holds; afterwards, what the client is to use.
  * resumes: an earlier daemon has served this mount. NULL, or why it cannot be served. */
-const char *mount_cache_open(const char *path, bool resumes, struct client_kept **kept);
+const char *mount_cache_open(const char *path, struct mount_cache_fds fds, bool resumes,
+                             struct client_kept **kept);
 /* The disk for file data, of that size, for the calling reactor. NULL: the log says why there is
  * none. */
 struct disk *mount_cache_disk(uint64_t bytes);

@@ -273,8 +273,8 @@ int mount_serve(const struct mount_serve *serve)
     if (result >= 0)
         serving.kept = fuse_keep_client(serving.keep);
     if (result >= 0 && serving.options.cache_dir) {
-        why = mount_cache_open(serving.options.cache_dir, fuse_keep_serves(serving.keep),
-                               &serving.kept);
+        why = mount_cache_open(serving.options.cache_dir, serve->cache,
+                               fuse_keep_serves(serving.keep), &serving.kept);
         result = why ? -EIO : 0;
     }
     if (result >= 0)

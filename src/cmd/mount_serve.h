@@ -4,6 +4,7 @@
 
 #include <signal.h>
 
+#include "cmd/mount_cache.h"
 #include "front/fuse/fuse.h"
 
 /* The process behind a mount. */
@@ -14,6 +15,7 @@ struct mount_serve {
     const char *options; /* of -o, or NULL */
     int ready_fd;        /* gets "ok" or a reason, or -1 */
     int servers_fd;      /* the keeper's note of the servers (mount_servers.h), or -1 */
+    struct mount_cache_fds cache;
     struct fuse_keep_fds fds;
 };
 

@@ -483,7 +483,7 @@ def moved_away(demo):
 
 def gives_up_elsewhere(demo):
     """A mount has moved, and another one has taken its place. Its keeper gives up, and unmounts only its own."""
-    with demo.second_mount(name="taken") as old:
+    with demo.second_mount("io_timeout=2", name="taken") as old:
         keeper, new = demo.keeper_pid("taken"), f"{demo.base}/left"
         os.mkdir(new)
         run("mount", "--bind", old, new)
@@ -527,6 +527,84 @@ def paths_into_itself(demo):
         check(b"LD_LIBRARY_PATH=/none\0" in cluster.read(f"/proc/{cluster.child(keeper)}/environ"), "other directories stay")
     finally:
         run("umount", "-f", "-l", mnt)
+
+
+@contextlib.contextmanager
+def unsent(demo, name, options):
+    """A mount whose daemon is stopped just after a write, with bytes that it keeps back. Gives its keeper. They must arrive after the block."""
+    data = os.urandom(100000)
+    with demo.second_mount(options, name=name) as mnt, open(f"{mnt}/{name}", "wb", buffering=0) as file:
+        keeper = demo.keeper_pid(name)
+        file.write(data)
+        os.fsync(file.fileno())
+        file.write(data)  # the lease is fresh now
+        file.write(data)
+        os.kill(cluster.child(keeper), signal.SIGSTOP)
+        yield keeper
+        os.fsync(file.fileno())
+        check(cluster.read(f"{mnt}/{name}") == 3 * data, f"{name}: nothing is lost")
+
+
+def starved(demo):
+    """Daemons cannot start for a while."""
+    with unsent(demo, "starved", "rw") as keeper:
+        limits = resource.prlimit(keeper, resource.RLIMIT_AS)
+        resource.prlimit(keeper, resource.RLIMIT_AS, (64 * MIB, limits[1]))
+        os.kill(cluster.child(keeper), signal.SIGKILL)
+        wait_for(lambda: cluster.read_text(f"{demo.dir}/starved.log").count("keeper-start") >= 3, 10, "three vain starts")
+        resource.prlimit(keeper, resource.RLIMIT_AS, limits)
+
+
+def log_refused(demo):
+    """The keeper cannot write that its daemon has died."""
+    with unsent(demo, "mute", "rw") as keeper:
+        size = os.path.getsize(f"{demo.dir}/mute.log")
+        resource.prlimit(keeper, resource.RLIMIT_FSIZE, (size, resource.getrlimit(resource.RLIMIT_FSIZE)[1]))
+        os.kill(cluster.child(keeper), signal.SIGKILL)
+
+
+def cache_changed(demo):
+    """Somebody opens the cache_dir to others, or removes it."""
+    for name, change in (("opened", lambda path: os.chmod(path, 0o777)), ("removed", shutil.rmtree)):
+        with unsent(demo, name, f"cache_dir={demo.scratch}/{name}") as keeper:
+            change(f"{demo.scratch}/{name}")
+            os.kill(cluster.child(keeper), signal.SIGKILL)
+
+
+def start_hangs(demo):
+    """Each next daemon opens a FIFO that nobody writes. Programs get errors in the end."""
+    mnt, fifo = f"{demo.base}/hanging", f"{demo.scratch}/fifo"
+    os.mkdir(mnt)
+    run(CLAUDEFS, "mount", demo.status()["nodes"][0]["addr"], mnt, "-o", "io_timeout=2", "--pid-file", f"{mnt}.pid",
+        env={**os.environ, "OPENSSL_CONF": fifo})
+    keeper = demo.keeper_pid("hanging")
+    top = os.open(mnt, os.O_PATH)
+    try:
+        os.mkfifo(fifo)
+        os.kill(cluster.child(keeper), signal.SIGKILL)
+        making = subprocess.Popen(["mkdir", f"/proc/self/fd/{top}/never"], pass_fds=[top], stderr=subprocess.DEVNULL)
+        wait_for(lambda: start_ticks(keeper) is None and making.poll() is not None, 30, "the keeper to give up")
+        check(making.returncode != 0, "a call that has waited fails")
+    finally:
+        os.close(top)
+        run("umount", "-f", "-l", mnt, ok=None)
+        if start_ticks(keeper) is not None:
+            os.killpg(keeper, signal.SIGKILL)
+
+
+def number_taken(demo):
+    """SIGTERM comes for a mount that has ended, and the next mount has got its device number."""
+    with demo.second_mount(name="again") as mnt:
+        keeper, number = demo.keeper_pid("again"), os.stat(mnt).st_dev
+        os.kill(keeper, signal.SIGSTOP)
+        os.kill(cluster.child(keeper), signal.SIGKILL)
+        run("umount", "--no-canonicalize", mnt)
+        with demo.second_mount(name="again"):
+            os.kill(keeper, signal.SIGTERM)
+            os.kill(keeper, signal.SIGCONT)
+            wait_for(lambda: start_ticks(keeper) is None, 10, "the old keeper to end")
+            check(os.path.ismount(mnt), "the new mount stays")
+            note(f"the next mount had {'the same' if os.stat(mnt).st_dev == number else 'another'} device number")
 
 
 def killed_while_it_ends(demo):
@@ -603,7 +681,8 @@ def test():
     cluster.put(os.path.join(demo.mnt, "hopeless"), b"x" * 30000)
     top = os.path.join(demo.mnt, "load")  # the hopeless mount has no lease there
     os.mkdir(top)
-    with demo.second_mount() as other, meanwhile(hopeless, other, demo.keeper_pid("other")):
+    with demo.second_mount("io_timeout=2") as other, meanwhile(hopeless, other, demo.keeper_pid("other")), \
+            meanwhile(start_hangs, demo):
         load(demo, top)
     two_mounts(demo)
     with demo.second_mount("nodelegate", name="plain") as plain:
@@ -637,10 +716,14 @@ def test():
     moved_away(demo)
     paths_into_itself(demo)
     killed_while_it_ends(demo)
+    starved(demo)
+    log_refused(demo)
+    cache_changed(demo)
     if os.geteuid() == 0:
         gives_up_elsewhere(demo)
         planted(demo)
         covered(demo)
+        number_taken(demo)
         without_proc(demo)
     without_first_server(demo)
 

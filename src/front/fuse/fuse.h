@@ -53,7 +53,8 @@ must_check int fuse_keep_open(const struct fuse_keep_fds *fds, struct fuse_keep 
 struct client_kept *fuse_keep_client(struct fuse_keep *keep);
 /* All zero until the mount works. */
 const struct fuse_features *fuse_keep_features(const struct fuse_keep *keep);
-/* The minor device number of the mount; the major one is 0. 0 before it is made. */
+/* The minor device number of the mount; the major one is 0. 0 before it is made, and when it has
+ * ended: Linux gives the number to the next mount then. */
 uint32_t fuse_keep_device(const struct fuse_keep *keep);
 /* Does it continue an earlier daemon's mount? */
 bool fuse_keep_serves(const struct fuse_keep *keep);
@@ -67,6 +68,8 @@ void fuse_metrics(const struct fuse_keep *keep, struct writer *samples);
 /* The keeper's side: take in what the last daemon has said. Call it when that one has ended. New
  * devices are added to fds. *ret_ready is set to true if the mount was in use. */
 void fuse_keep_hear(int socket, struct fuse_keep_fds *fds, bool *ret_ready);
+/* Has the kernel ended the mount that this descriptor of /dev/fuse serves? */
+bool fuse_device_has_ended(int fd);
 
 /* Start the process that makes the kernel forget things. Call it before there is a reactor. A
  * descriptor and a process id for fuse_options, or -errno. */

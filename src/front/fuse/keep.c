@@ -453,7 +453,8 @@ struct client_kept *fuse_keep_client(struct fuse_keep *keep)
 
 uint32_t fuse_keep_device(const struct fuse_keep *keep)
 {
-    return keep->memory->device_number;
+    const bool has_ended = keep->device_count > 0 && fuse_device_has_ended(keep->devices[0]);
+    return has_ended ? 0 : keep->memory->device_number;
 }
 
 bool fuse_keep_serves(const struct fuse_keep *keep)

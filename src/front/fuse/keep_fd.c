@@ -60,6 +60,12 @@ bool fuse_keep_is_kept(const struct fuse_keep *keep)
     return keep->keeper >= 0 && poll(&peer, 1, 0) == 0; /* else it has hung up */
 }
 
+bool fuse_device_has_ended(int fd)
+{
+    struct pollfd device = {.fd = fd};
+    return poll(&device, 1, 0) > 0 && (device.revents & POLLERR);
+}
+
 void fuse_keep_hear(int socket, struct fuse_keep_fds *fds, bool *ret_ready)
 {
     for (;;) {
