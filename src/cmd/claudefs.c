@@ -776,6 +776,7 @@ static const struct command commands[] = {
 
 int main(int argc, char **argv)
 {
+    process_begin();
     process_keep_name("claudefs");
     return dispatch(commands, ARRAY_COUNT(commands), argc, argv);
 }

@@ -12,6 +12,7 @@
 #include "cmd/complete.h"
 #include "cmd/export_folder.h"
 #include "cmd/monitor.h"
+#include "cmd/process.h"
 #include "cmd/program_log.h"
 #include "cmd/report.h"
 #include "cmd/session.h"
@@ -371,6 +372,7 @@ static const struct command claudefs_nfs = {
 
 int main(int argc, char **argv)
 {
+    process_begin();
     if (argc > 1 && strcmp(argv[1], "--complete") == 0)
         return complete(&claudefs_nfs, 1, argc - 2, argv + 2);
     return report_finish(command_run("claudefs-nfs", &claudefs_nfs, argc, argv));

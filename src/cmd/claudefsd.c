@@ -484,6 +484,7 @@ static const struct command claudefsd = {
 
 int main(int argc, char **argv)
 {
+    process_begin();
     process_keep_name("claudefsd");
     if (argc > 1 && strcmp(argv[1], "--complete") == 0)
         return complete(&claudefsd, 1, argc - 2, argv + 2);

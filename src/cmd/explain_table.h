@@ -310,17 +310,20 @@ EVENT("keeper-restart", "The process that serves a mount was killed, or has cras
       "The next one goes on at once. Open files stay open.",
       "After signal=9, look in dmesg for a lack of memory. Signals 6 and 11 are bugs: report them "
       "with a claudefs support bundle.")
-EVENT(
-    "keeper-start", "The next process of a running mount cannot start.",
-    "Programs wait. The keeper tries again for io_timeout, or for ever with the option hard. Then "
-    "the mount ends, and what it has not sent is lost.",
-    "Remove the cause that this line or the one before it names. If no process is allowed, end "
-    "some of this user's.")
+EVENT("keeper-start", "The next process of a running mount cannot start.",
+      "Programs wait. After ten seconds they lose locks, and open files without a name. The keeper "
+      "tries again for io_timeout, or for ever with the option hard. Then the mount ends, and what "
+      "it has not sent is lost.",
+      "Remove the cause that this line or the one before it names. If no process is allowed, end "
+      "some of this user's.")
 EVENT("keeper-version", "The newly installed program cannot take over the running mount.",
       "The mount goes on with the old version.", "Unmount and mount again to get the new one.")
 EVENT("keeper-end", "The keeper has given up starting a process for its mount.",
       "The mount has ended. Files that were open there cannot be used.",
       "Remove the cause that the lines before this one name. Then mount again.")
+EVENT("log-dropped", "The reader of this process's log has stood still.",
+      "So many lines are missing before this one. The process has gone on.",
+      "Look at what reads its standard error: the journal, a pipe or a terminal.")
 EVENT("mount-cache", "A file in the mount's cache_dir cannot be made or used any more.",
       "The mount works without it. The line says what is missing then.",
       "Make room on that disk, or repair it. After a failure of the disk, unmount and empty the "

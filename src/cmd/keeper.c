@@ -22,7 +22,8 @@
  *     of its daemons has lived for TRIAL_MS. It fails if it ends with an error, does not serve
  *     within START_MS, stops answering pings, or crashes twice. The keeper then runs the last
  *     program that has passed. At first that is its own, which may later be too old for the
- *     servers. A new program must belong to root, to us, or to the owner of the last one.
+ *     servers. If that cannot start either, the new one is tried again. A new program must belong
+ *     to root, to us, or to the owner of the last one.
  * U3. Signals that come while no daemon listens wait for the next one: they stay blocked in it
  *     until it takes them. If a daemon was to end the mount, so is the next one.
  * U4. Nobody serves the mount between two daemons. So the keeper and a starting daemon must not
@@ -31,10 +32,9 @@
  * U5. The memory has bytes that programs were told are written. So the keeper waits for a daemon as
  *     a daemon waits for servers: for io_timeout, or for ever with the option hard. A start
  *     *fails* if there is no process for it, or if the daemon does not serve or lives for less than
- *     SHORT_LIFE_MS. The keeper pauses longer after each failure. It gives up when that time is
- *     over and FAILURES_MAX starts in a row have failed. It then unmounts, so that programs get
- *     errors and do not hang. A start that hangs is ended after half of that time, and counts as
- *     half of these failures. After an unmount or SIGTERM, only the failures count.
+ *     SHORT_LIFE_MS. A start that hangs is ended. The keeper pauses longer after each failure. It
+ *     gives up when that time is over and two starts have failed. It then unmounts, so that
+ *     programs get errors and do not hang. After an unmount or SIGTERM it tries for END_MS.
  *
  * Crash cases. The keeper is killed: the daemon sends what it keeps back, and ends, too. Without a
  * keeper, the next crash would lose that. Programs then get ENOTCONN until `claudefs mount` is
@@ -65,17 +65,19 @@
 #include "cmd/program_log.h"
 #include "cmd/report.h"
 
-enum {
+enum : uint64_t {
     SHORT_LIFE_MS = 500,
-    FAILURES_MAX = 12, /* in about ten seconds */
-    START_MS = 5000,   /* a mount that is silent for twice as long loses its locks */
+    START_MS = 5000,       /* a mount that is silent for twice as long loses its locks */
+    SLOW_START_MS = 30000, /* of a proven program, if half of the keeper's patience is more */
+    PATIENCE_MIN_MS = 2 * START_MS,
+    END_MS = 3000, /* with a pause, less than the next mount waits for a cache_dir */
     PING_MS = 1000,
-    PINGS_MAX = 7, /* without an answer; a count, because the keeper may be frozen, too */
     TRIAL_MS = 600000,
     PAUSE_MIN_MS = 10,
-    PAUSE_MAX_MS = 2000,
-    FDS_TEXT_BYTES = 256,
+    PAUSE_MAX_MS = 1000,
 };
+enum { PINGS_MAX = 7 }; /* without an answer; a count, because the keeper may be frozen, too */
+enum { FDS_TEXT_BYTES = 256 };
 
 struct keeper {
     pid_t pid; /* its own */
@@ -225,23 +227,35 @@ static void drop_answer(void)
     (void)sigtimedwait(&answer, NULL, &(struct timespec){0}); /* there may be none */
 }
 
+/* Then its device number may be another mount's. */
+static bool is_unmounted(const struct keeper *keeper)
+{
+    return keeper->fds.device_count == 0 || fuse_device_has_ended(keeper->fds.devices[0]);
+}
+
+static bool is_ending(const struct keeper *keeper)
+{
+    return keeper->is_to_end || is_unmounted(keeper);
+}
+
 /* Kills the daemon if it hangs. Returns at which age to look again, or UINT64_MAX. */
 static uint64_t look(struct keeper *keeper, int pid, struct life *life)
 {
-    const uint64_t start_ms = MAX(keeper->patience_ms / 2, (uint64_t)START_MS); /* U5 */
     if (life->hung || !keeper->ready)
         return UINT64_MAX;
     if (life->trial_fd >= 0 && life->ms < TRIAL_MS) {
         ping(keeper, pid, life);
         return life->ms + PING_MS;
     }
-    if (life->ms < start_ms)
-        return keeper->patience_ms == UINT64_MAX ? UINT64_MAX : start_ms;
+    if (life->ms < START_MS)
+        return START_MS;
     fuse_keep_hear(keeper->socket, &keeper->fds, &life->served);
-    life->hung = !life->served;
+    if (life->served)
+        return UINT64_MAX;
+    life->hung = is_ending(keeper) || life->ms >= MIN(keeper->patience_ms / 2, SLOW_START_MS);
     if (life->hung)
         kill(pid, SIGKILL);
-    return UINT64_MAX;
+    return life->ms + PING_MS;
 }
 
 /* Until the daemon has ended. Signals are passed on. */
@@ -254,6 +268,7 @@ static void watch(struct keeper *keeper, int pid, struct life *life)
         const int signo = look_ms < UINT64_MAX ? await_signal(keeper, look_ms - life->ms)
                                                : sigwaitinfo(&keeper->signals, NULL);
         life->ms = process_now_ms() - begun_ms;
+        keeper->is_to_end |= signo == SIGTERM || signo == SIGINT;
         if (waitpid(pid, &life->status, WNOHANG) == pid)
             break;
         if (signo == MOUNT_PING_SIGNAL) {
@@ -262,20 +277,13 @@ static void watch(struct keeper *keeper, int pid, struct life *life)
         } else if (signo > 0 && signo != SIGCHLD) {
             kill(pid, signo);
         }
-        keeper->is_to_end |= signo == SIGTERM || signo == SIGINT;
     }
     drop_answer();
     fuse_keep_hear(keeper->socket, &keeper->fds, &life->served);
     keeper->ready |= life->served;
 }
 
-/* Then its device number may be another mount's. */
-static bool is_unmounted(const struct keeper *keeper)
-{
-    return keeper->fds.device_count == 0 || fuse_device_has_ended(keeper->fds.devices[0]);
-}
-
-/* Wait before the next start. An end that is asked for meanwhile needs no daemon. */
+/* Wait before the next start. An end that is asked for needs no daemon. */
 static void pause_ms(struct keeper *keeper, uint64_t ms)
 {
     const int signo = await_signal(keeper, ms);
@@ -284,14 +292,25 @@ static void pause_ms(struct keeper *keeper, uint64_t ms)
         (void)!fuse_front_unmount(keeper->serve->path, keeper->fds.device_number);
 }
 
+/* By force: what a daemon has read is answered with an error then. The mount may have moved, and
+ * another one may lie on it. */
+static int end_mount(const struct keeper *keeper)
+{
+    char place[PATH_MAX];
+    if (is_unmounted(keeper))
+        return 0;
+    if (!keeper->ready)
+        return mount_end(keeper->serve->path, MOUNT_END_FORCE);
+    const int fd = fuse_device_open(keeper->fds.device_number, keeper->serve->path, place);
+    if (fd < 0)
+        return fd == -EINVAL ? 0 : fd;
+    close(fd);
+    return mount_end(place, MOUNT_END_FORCE);
+}
+
 static int give_up(const struct keeper *keeper, const char *why)
 {
-    const char *path = keeper->serve->path;
-    char place[PATH_MAX];
-    if (keeper->ready) /* it may have moved, and another one may be there */
-        path = fuse_device_place(keeper->fds.device_number, path, place) ? place : NULL;
-    /* By force: what a daemon has read is answered with an error then. */
-    int result = path && !is_unmounted(keeper) ? mount_end(path, MOUNT_END_FORCE) : 0;
+    const int result = end_mount(keeper);
     log_error("keeper-end", "path=%s why=\"%s\" unmount=%s effect=\"files there cannot be used\"",
               keeper->serve->path, why, result < 0 ? error_name(result) : "done");
     return EX_SOFTWARE;
@@ -341,55 +360,52 @@ static const char *trial_end(struct keeper *keeper, const struct life *life)
 }
 
 /* U5. A start that began ms ago has failed. Returns an exit code, or -1: start the next one. */
-static int fail(struct keeper *keeper, uint32_t weight, uint64_t ms)
+static int fail(struct keeper *keeper, uint64_t ms)
 {
     const uint64_t now_ms = process_now_ms();
-    if (keeper->failures == 0)
+    if (keeper->failures++ == 0)
         keeper->failing_since_ms = now_ms - ms;
-    keeper->failures = MIN(keeper->failures + weight, (uint32_t)FAILURES_MAX);
-    const bool is_over = keeper->is_to_end || is_unmounted(keeper) ||
-                         now_ms - keeper->failing_since_ms >= keeper->patience_ms;
-    if (is_over && keeper->failures == FAILURES_MAX)
+    const uint64_t waited_ms = now_ms - keeper->failing_since_ms;
+    const bool is_first = keeper->failures == 1; /* the keeper may have been frozen meanwhile */
+    if (is_ending(keeper) ? waited_ms >= END_MS : waited_ms >= keeper->patience_ms && !is_first)
         return give_up(keeper, "no daemon goes on");
-    if (keeper->failures > 1 && weight == 1)
-        pause_ms(keeper, MIN((uint64_t)PAUSE_MIN_MS << keeper->failures, (uint64_t)PAUSE_MAX_MS));
+    pause_ms(keeper, is_first || ms >= START_MS ? 0 : MIN(waited_ms + PAUSE_MIN_MS, PAUSE_MAX_MS));
     return -1;
 }
 
-static int fail_to_start(struct keeper *keeper, const char *why, uint32_t weight, uint64_t ms)
+static int fail_to_start(struct keeper *keeper, const char *why, uint64_t ms)
 {
     if (!keeper->ready)
         return give_up(keeper, why);
-    log_warn("keeper-start", "path=%s why=\"%s\" effect=\"programs wait, and nothing is lost yet\"",
-             keeper->serve->path, why);
-    return fail(keeper, weight, ms);
+    log_warn("keeper-start", "path=%s why=\"%s\" effect=\"programs wait\"", keeper->serve->path,
+             why);
+    keeper->gone_back = false; /* U2: the new program is not to blame */
+    return fail(keeper, ms);
 }
 
 /* The daemon has ended. Returns an exit code, or -1: start the next one. */
 static int judge(struct keeper *keeper, const struct life *life)
 {
     const int status = life->status, code = WIFEXITED(status) ? WEXITSTATUS(status) : -1;
+    const bool is_short = !life->served || life->ms < SHORT_LIFE_MS;
     const char *why = life->trial_fd >= 0 ? trial_end(keeper, life) : NULL;
+    if (!is_short)
+        keeper->failures = 0;
     if (why) {
         log_warn("keeper-version",
                  "program=%s why=\"%s\" effect=\"the mount stays with its old version\"",
                  keeper->program, why);
         keeper->gone_back = true;
-        keeper->failures = 0;
         return -1;
     }
     if (life->hung && code != EX_OK)
-        return fail_to_start(keeper, "the daemon has not begun to serve in time", FAILURES_MAX / 2,
-                             life->ms);
+        return fail_to_start(keeper, "the daemon has not begun to serve in time", life->ms);
     if (code > 0 && code != EX_TEMPFAIL && keeper->ready && !life->served)
-        return fail_to_start(keeper, "the daemon has ended with an error", 1, life->ms);
+        return fail_to_start(keeper, "the daemon has ended with an error", life->ms);
     if (code >= 0 && code != EX_TEMPFAIL)
         return code;
     if (!keeper->ready)
         return give_up(keeper, "the daemon died before the mount was ready");
-    const bool is_short = !life->served || life->ms < SHORT_LIFE_MS;
-    if (!is_short)
-        keeper->failures = 0;
     if (code == EX_TEMPFAIL) {
         keeper->gone_back = false; /* perhaps there is another program by now */
         keeper->trial_crashes = 0;
@@ -399,7 +415,7 @@ static int judge(struct keeper *keeper, const struct life *life)
     keeper->fds.crashed = WTERMSIG(status) != SIGKILL;
     log_warn("keeper-restart", "path=%s signal=%d life_ms=%llu effect=\"the next daemon goes on\"",
              keeper->serve->path, WTERMSIG(status), (unsigned long long)life->ms);
-    return is_short ? fail(keeper, 1, life->ms) : -1;
+    return is_short ? fail(keeper, life->ms) : -1;
 }
 
 /* U4. The variable is a list of paths, with colons between them. */
@@ -479,7 +495,8 @@ static const char *no_process_text(int error)
 int keeper_run(const struct mount_serve *serve, uint64_t patience_ms)
 {
     struct mount_serve own = *serve;
-    struct keeper keeper = {.pid = getpid(), .serve = &own, .patience_ms = patience_ms};
+    struct keeper keeper = {
+        .pid = getpid(), .serve = &own, .patience_ms = MAX(patience_ms, PATIENCE_MIN_MS)};
     program_log_start();
     const int result = keeper_open(&keeper);
     int exit_code = result < 0 ? give_up(&keeper, error_text(result)) : -1;
@@ -497,7 +514,7 @@ int keeper_run(const struct mount_serve *serve, uint64_t patience_ms)
         else if (life.trial_fd >= 0)
             close(life.trial_fd);
         exit_code =
-            pid > 0 ? judge(&keeper, &life) : fail_to_start(&keeper, no_process_text(error), 1, 0);
+            pid > 0 ? judge(&keeper, &life) : fail_to_start(&keeper, no_process_text(error), 0);
     }
     return exit_code;
 }

@@ -291,3 +291,12 @@ void process_sleep_ms(uint64_t ms)
     struct timespec duration = {(time_t)(ms / 1000), (long)(ms % 1000) * 1000000};
     nanosleep(&duration, NULL);
 }
+
+void process_begin(void)
+{
+    for (int fd = STDIN_FILENO; fd <= STDERR_FILENO; fd++) {
+        if (fcntl(fd, F_GETFD) < 0) /* then it is the lowest free number */
+            (void)!open("/dev/null", fd == STDIN_FILENO ? O_WRONLY : O_RDONLY);
+    }
+    (void)signal(SIGCHLD, SIG_DFL);
+}

@@ -78,4 +78,9 @@ const char *process_program_name(void);
 uint64_t process_now_ms(void);
 void process_sleep_ms(uint64_t ms);
 
+/* Undo what an odd parent has left; main calls it first. A standard descriptor that is closed gets
+ * /dev/null, and its use still fails with EBADF. Else a disk or a cache_dir would get its number,
+ * and the log would be written there. SIGCHLD is not ignored, so waitpid tells how children end. */
+void process_begin(void);
+
 #endif

@@ -1,6 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 #include "cmd/program_log.h"
 
+#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -10,6 +11,25 @@
 
 #include "base/log.h"
 
+enum { ROOM_WAIT_MS = 100 };
+
+/* A reader of the log who stands still must not hold up a server, a mount or its keeper. */
+static bool has_room(void)
+{
+    static thread_local uint64_t dropped;
+    struct pollfd log = {.fd = STDERR_FILENO, .events = POLLOUT};
+    if (poll(&log, 1, dropped ? 0 : ROOM_WAIT_MS) == 0) {
+        dropped++;
+        return false;
+    }
+    const uint64_t lines = dropped;
+    dropped = 0;
+    if (lines == 0)
+        return true;
+    log_warn("log-dropped", "lines=%llu why=\"the log took no more\"", (unsigned long long)lines);
+    return has_room();
+}
+
 static void log_line(void *context, enum log_level level, const char *line)
 {
     struct timespec now;
@@ -17,6 +37,8 @@ static void log_line(void *context, enum log_level level, const char *line)
     char text[32];
     (void)context;
     (void)level;
+    if (!has_room())
+        return;
     clock_gettime(CLOCK_REALTIME, &now);
     gmtime_r(&now.tv_sec, &utc);
     strftime(text, sizeof text, "%Y-%m-%dT%H:%M:%S", &utc);
@@ -28,7 +50,8 @@ static void journal_line(void *context, enum log_level level, const char *line)
 {
     static const int priorities[] = {
         [LOG_ERROR] = 3, [LOG_WARN] = 4, [LOG_INFO] = 6, [LOG_DEBUG] = 7};
-    fprintf(stderr, "<%d>%s\n", priorities[level], line);
+    if (has_room())
+        fprintf(stderr, "<%d>%s\n", priorities[level], line);
 }
 
 /* Children inherit JOURNAL_STREAM, also those whose standard error is a file. */

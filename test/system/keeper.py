@@ -545,12 +545,18 @@ def unsent(demo, name, options):
         check(cluster.read(f"{mnt}/{name}") == 3 * data, f"{name}: nothing is lost")
 
 
+def starve(keeper):
+    """Its daemon dies, and the next ones lack memory. Returns the limits as they were."""
+    limits = resource.prlimit(keeper, resource.RLIMIT_AS)
+    resource.prlimit(keeper, resource.RLIMIT_AS, (64 * MIB, limits[1]))
+    os.kill(cluster.child(keeper), signal.SIGKILL)
+    return limits
+
+
 def starved(demo):
     """Daemons cannot start for a while."""
     with unsent(demo, "starved", "rw") as keeper:
-        limits = resource.prlimit(keeper, resource.RLIMIT_AS)
-        resource.prlimit(keeper, resource.RLIMIT_AS, (64 * MIB, limits[1]))
-        os.kill(cluster.child(keeper), signal.SIGKILL)
+        limits = starve(keeper)
         wait_for(lambda: cluster.read_text(f"{demo.dir}/starved.log").count("keeper-start") >= 3, 10, "three vain starts")
         resource.prlimit(keeper, resource.RLIMIT_AS, limits)
 
@@ -569,6 +575,61 @@ def cache_changed(demo):
         with unsent(demo, name, f"cache_dir={demo.scratch}/{name}") as keeper:
             change(f"{demo.scratch}/{name}")
             os.kill(cluster.child(keeper), signal.SIGKILL)
+
+
+@contextlib.contextmanager
+def foreground(demo, name, options, **how):
+    """A mount whose keeper is our child. how: as for Popen."""
+    os.mkdir(mnt := f"{demo.base}/{name}")
+    with subprocess.Popen([CLAUDEFS, "mount", "--foreground", demo.status()["nodes"][0]["addr"], mnt, "-o", options], **how) as keeper:
+        try:
+            wait_for(lambda: os.path.ismount(mnt), 10, f"the mount {name}")
+            yield mnt, keeper.pid
+        finally:
+            run("umount", "-f", "-l", mnt, ok=None)
+            keeper.kill()
+
+
+def goes_on(mnt, keeper):
+    os.kill(cluster.child(keeper), signal.SIGKILL)
+    making = subprocess.Popen(["mkdir", f"{mnt}/by-{os.path.basename(mnt)}"])
+    wait_for(lambda: making.poll() == 0, 20, f"the next daemon to serve {mnt}")
+
+
+def odd_parents(demo):
+    """Who starts a mount may ignore SIGCHLD, close its standard descriptors, or not read its log."""
+    with foreground(demo, "ignoring", "rw", stderr=subprocess.DEVNULL, preexec_fn=lambda: signal.signal(signal.SIGCHLD, signal.SIG_IGN)) as mount:
+        goes_on(*mount)
+    with foreground(demo, "closed", f"cache_dir={demo.scratch}/closed", preexec_fn=lambda: (os.close(0), os.close(2))) as mount:
+        goes_on(*mount)
+        with open(f"{demo.scratch}/closed/kept", "rb") as kept:
+            check(b" path=" not in kept.read(4096), "the log does not go into the cache_dir")
+    log, theirs = os.pipe()
+    with foreground(demo, "unread", "rw", stderr=theirs) as mount:
+        filler = os.open(f"/proc/self/fd/{theirs}", os.O_WRONLY | os.O_NONBLOCK)
+        with contextlib.suppress(BlockingIOError):
+            while os.write(filler, b"x"):
+                pass
+        goes_on(*mount)
+        os.read(log, MIB)
+        os.kill(cluster.child(mount[1]), signal.SIGKILL)
+        check(b"log-dropped" in os.read(log, MIB), "the log says that it lacks lines")
+    for fd in (log, theirs, filler):
+        os.close(fd)
+
+
+def gives_up_below(demo):
+    """Another ClaudeFS lies on a mount whose keeper gives up."""
+    with demo.second_mount(name="below") as below, demo.second_mount(name="above") as above:
+        keeper = demo.keeper_pid("below")
+        run("mount", "--bind", above, below)
+        try:
+            starve(keeper)
+            os.kill(keeper, signal.SIGTERM)
+            wait_for(lambda: start_ticks(keeper) is None, 10, "the keeper to give up after SIGTERM")
+            check("hopeless" in os.listdir(above), "the other mount goes on")
+        finally:
+            run("umount", "-l", below, ok=None)
 
 
 def start_hangs(demo):
@@ -675,6 +736,13 @@ def hopeless(mnt, keeper):
     check(not os.path.ismount(mnt), "the dead mount is gone")
 
 
+def sleeps(keeper, mnt):
+    used = cpu_ns(keeper)
+    os.listdir(mnt)
+    time.sleep(1)
+    return cpu_ns(keeper) == used
+
+
 def test():
     demo = Cluster(size="4G")
     keeper = demo.keeper_pid()
@@ -696,10 +764,7 @@ def test():
     os.listdir(demo.mnt)
     note(f"the next daemon answers after {time.monotonic() - begin:.3f} s")
     check(demo.keeper_pid() == keeper and demo.mount_pid() != before, "another daemon serves")
-    used = cpu_ns(keeper)
-    os.listdir(demo.mnt)
-    time.sleep(1)
-    check(cpu_ns(keeper) == used, "the keeper sleeps")
+    check(any(sleeps(keeper, demo.mnt) for _ in range(2)), "the keeper sleeps")  # it looks once whether its daemon serves
 
     daemon = demo.mount_pid()
     run("umount", demo.mnt)
@@ -719,11 +784,13 @@ def test():
     starved(demo)
     log_refused(demo)
     cache_changed(demo)
+    odd_parents(demo)
     if os.geteuid() == 0:
         gives_up_elsewhere(demo)
         planted(demo)
         covered(demo)
         number_taken(demo)
+        gives_up_below(demo)
         without_proc(demo)
     without_first_server(demo)
 

@@ -106,8 +106,9 @@ struct fuse_options {
 may_yield must_check int fuse_front_run(struct client *client, const struct fuse_options *options);
 
 /* Where the ClaudeFS of that device is mounted: at mountpoint, or else at any place.
- * False: nowhere. It reads the table of mounts. */
-bool fuse_device_place(uint32_t device, const char *mountpoint, char ret_place[PATH_MAX]);
+ * Returns a descriptor of O_PATH for the caller to close, or -errno as fuse_front_unmount does. It
+ * reads the table of mounts. */
+must_check int fuse_device_open(uint32_t device, const char *mountpoint, char ret_place[PATH_MAX]);
 /* Ask the kernel to end the mount of that device at once for new users, and for good when nobody
  * uses it any more (lazily). It may have moved from mountpoint. Does not wait. For signal handlers
  * on the reactor. 0 or -errno; -EINVAL: it is not mounted; -EBUSY: another one lies on top. */

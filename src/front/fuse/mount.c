@@ -313,11 +313,19 @@ static bool note_place(void *context, const char *place)
     return has_stayed;
 }
 
-bool fuse_device_place(uint32_t device, const char *mountpoint, char ret_place[PATH_MAX])
+int fuse_device_open(uint32_t device, const char *mountpoint, char ret_place[PATH_MAX])
 {
     ret_place[0] = '\0';
     fuse_each_place(device, note_place, &(struct search){mountpoint, ret_place});
-    return ret_place[0] != '\0';
+    if (ret_place[0] == '\0')
+        return -EINVAL;
+    const int fd = open(ret_place, O_PATH | O_NOFOLLOW | O_CLOEXEC);
+    if (fd < 0)
+        return -errno;
+    if (fuse_lies_on(fd, device))
+        return fd;
+    close(fd);
+    return -EBUSY;
 }
 
 /* Root goes by the descriptor: a user may own a directory on the way, and put a link there. The
@@ -338,12 +346,10 @@ static int detach(int fd, char *place)
 int fuse_front_unmount(const char *mountpoint, uint32_t device)
 {
     char place[PATH_MAX];
-    if (!fuse_device_place(device, mountpoint, place))
-        return -EINVAL;
-    const int fd = open(place, O_PATH | O_NOFOLLOW | O_CLOEXEC);
+    const int fd = fuse_device_open(device, mountpoint, place);
     if (fd < 0)
-        return -errno;
-    const int result = fuse_lies_on(fd, device) ? detach(fd, place) : -EBUSY;
+        return fd;
+    const int result = detach(fd, place);
     close(fd);
     return result;
 }
