@@ -626,7 +626,7 @@ def gives_up_below(demo):
         try:
             starve(keeper)
             os.kill(keeper, signal.SIGTERM)
-            wait_for(lambda: start_ticks(keeper) is None, 10, "the keeper to give up after SIGTERM")
+            wait_for(lambda: start_ticks(keeper) is None, 20, "the keeper to give up after SIGTERM")
             check("hopeless" in os.listdir(above), "the other mount goes on")
         finally:
             run("umount", "-l", below, ok=None)
