@@ -34,7 +34,7 @@
  *     *fails* if there is no process for it, or if the daemon does not serve or lives for less than
  *     SHORT_LIFE_MS. A start that hangs is ended. The keeper pauses longer after each failure. It
  *     gives up when that time is over and two starts have failed. It then unmounts, so that
- *     programs get errors and do not hang. After an unmount or SIGTERM it tries for END_MS.
+ *     programs get errors and do not hang. After an unmount or SIGTERM it tries for END_MS more.
  *
  * Crash cases. The keeper is killed: the daemon sends what it keeps back, and ends, too. Without a
  * keeper, the next crash would lose that. Programs then get ENOTCONN until `claudefs mount` is
@@ -94,6 +94,7 @@ struct keeper {
     uint64_t patience_ms; /* U5 */
     uint32_t failures;    /* in a row */
     uint64_t failing_since_ms;
+    uint64_t end_ms; /* when it stops trying for a mount that is ending; UINT64_MAX: it is not */
     uint32_t trial_crashes;
     int proven_fd; /* the last program that has passed its trial */
 };
@@ -198,7 +199,7 @@ static uint32_t pass_fd(const char **argv, uint32_t count, const char *option, i
     if (keeper->is_to_end)
         (void)raise(SIGTERM); /* U3 */
     int result = process_exec_fd(program_fd, argv);
-    fprintf(stderr, "claudefs: cannot run %s: %s\n", keeper->program, strerror(-result));
+    log_error("keeper-start", "program=%s why=\"%s\"", keeper->program, strerror(-result));
     _exit(EX_OSERR);
 }
 
@@ -359,6 +360,12 @@ static const char *trial_end(struct keeper *keeper, const struct life *life)
     return keeper->trial_crashes >= 2 ? "it has crashed twice" : NULL;
 }
 
+static void try_anew(struct keeper *keeper)
+{
+    keeper->gone_back = false;
+    keeper->trial_crashes = 0;
+}
+
 /* U5. A start that began ms ago has failed. Returns an exit code, or -1: start the next one. */
 static int fail(struct keeper *keeper, uint64_t ms)
 {
@@ -367,7 +374,9 @@ static int fail(struct keeper *keeper, uint64_t ms)
         keeper->failing_since_ms = now_ms - ms;
     const uint64_t waited_ms = now_ms - keeper->failing_since_ms;
     const bool is_first = keeper->failures == 1; /* the keeper may have been frozen meanwhile */
-    if (is_ending(keeper) ? waited_ms >= END_MS : waited_ms >= keeper->patience_ms && !is_first)
+    if (is_ending(keeper) && keeper->end_ms == UINT64_MAX)
+        keeper->end_ms = now_ms - ms + END_MS;
+    if (now_ms >= keeper->end_ms || (waited_ms >= keeper->patience_ms && !is_first))
         return give_up(keeper, "no daemon goes on");
     pause_ms(keeper, is_first || ms >= START_MS ? 0 : MIN(waited_ms + PAUSE_MIN_MS, PAUSE_MAX_MS));
     return -1;
@@ -379,7 +388,7 @@ static int fail_to_start(struct keeper *keeper, const char *why, uint64_t ms)
         return give_up(keeper, why);
     log_warn("keeper-start", "path=%s why=\"%s\" effect=\"programs wait\"", keeper->serve->path,
              why);
-    keeper->gone_back = false; /* U2: the new program is not to blame */
+    try_anew(keeper); /* U2: the new program is not to blame */
     return fail(keeper, ms);
 }
 
@@ -407,8 +416,7 @@ static int judge(struct keeper *keeper, const struct life *life)
     if (!keeper->ready)
         return give_up(keeper, "the daemon died before the mount was ready");
     if (code == EX_TEMPFAIL) {
-        keeper->gone_back = false; /* perhaps there is another program by now */
-        keeper->trial_crashes = 0;
+        try_anew(keeper); /* perhaps there is another program by now */
         keeper->fds.crashed = false;
         return -1;
     }
@@ -495,8 +503,10 @@ static const char *no_process_text(int error)
 int keeper_run(const struct mount_serve *serve, uint64_t patience_ms)
 {
     struct mount_serve own = *serve;
-    struct keeper keeper = {
-        .pid = getpid(), .serve = &own, .patience_ms = MAX(patience_ms, PATIENCE_MIN_MS)};
+    struct keeper keeper = {.pid = getpid(),
+                            .serve = &own,
+                            .end_ms = UINT64_MAX,
+                            .patience_ms = MAX(patience_ms, PATIENCE_MIN_MS)};
     program_log_start();
     const int result = keeper_open(&keeper);
     int exit_code = result < 0 ? give_up(&keeper, error_text(result)) : -1;
