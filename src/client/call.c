@@ -85,7 +85,7 @@ bool client_patience_over(uint64_t deadline_ns)
     return (deadline_ns && env_now_ns() >= deadline_ns) || (patience && patience->dropped);
 }
 
-static void note_in_vain(void)
+void client_note_in_vain(void)
 {
     if (client_patience_now())
         client_patience_now()->in_vain = true;
@@ -95,7 +95,7 @@ void client_waited_in_vain(struct client *client, uint64_t replies, uint64_t beg
 {
     if (!client_patience_now())
         return;
-    note_in_vain();
+    client_note_in_vain();
     client->silent |= client->replies == replies && env_now_ns() >= began_ns + CLIENT_ROOT_NS;
 }
 
@@ -103,7 +103,7 @@ bool client_wait(struct waitq *wait, uint64_t deadline_ns)
 {
     if (client_patience_over(deadline_ns)) {
         if (deadline_ns != 0 && env_now_ns() >= deadline_ns)
-            note_in_vain();
+            client_note_in_vain();
         return false;
     }
     const uint64_t look_ns = env_now_ns() + WANTED_NS;
@@ -142,7 +142,7 @@ int client_queue(const struct client *client, struct fiber_mutex *mutex)
     client_patience_excuse(client, began_ns, &deadline_ns);
     if (deadline_ns == 0 || env_now_ns() < deadline_ns)
         return 0;
-    note_in_vain();
+    client_note_in_vain();
     return -EIO;
 }
 
@@ -165,7 +165,7 @@ static may_yield int ask_patiently(struct client *client, struct map_ask *ask)
                      over ? "the call fails" : "programs wait");
         client->tier_ns = env_now_ns();
         if (over)
-            note_in_vain();
+            client_note_in_vain();
         if (over)
             return result == -ERR_FLASH_FULL ? -ERR_NO_SPACE : -EIO;
         map_ask_fini(ask);

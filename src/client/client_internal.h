@@ -121,8 +121,9 @@ struct client {
 uint64_t client_deadline_ns(const struct client *client, uint64_t now_ns);
 /* Has the deadline passed, or does nobody want the result of this fiber any more? */
 bool client_patience_over(uint64_t deadline_ns);
-/* This fiber's caller has waited for servers since began_ns, until his deadline. replies: what
- * client->replies was then. */
+/* This fiber's caller has waited until his deadline. */
+void client_note_in_vain(void);
+/* The same if he has waited for servers since began_ns. replies: what client->replies was then. */
 void client_waited_in_vain(struct client *client, uint64_t replies, uint64_t began_ns);
 /* Wait for the queue, or for a moment. False at once if the caller's patience is over. */
 may_yield bool client_wait(struct waitq *wait, uint64_t deadline_ns);

@@ -402,6 +402,15 @@ void client_files_restored(struct client *client)
     losses_restore(client);
 }
 
+/* Wait until some locks have been given back. False: the deadline has come. */
+static may_yield bool await_end(struct client *client, uint64_t deadline_ns)
+{
+    if (waitq_wait(&client->locks.ended, deadline_ns) == 0)
+        return true;
+    client_note_in_vain(); /* a program that ends closes one file after the other */
+    return false;
+}
+
 void client_unlock(struct client_file *file, uint64_t owner)
 {
     struct client *client = file->client;
@@ -409,7 +418,7 @@ void client_unlock(struct client_file *file, uint64_t owner)
     uint64_t deadline_ns = client_deadline_ns(client, env_now_ns());
     struct client_locker *locker;
     while ((locker = locker_find(client, ino, owner, false)) && end_begin(locker)) {
-        if (waitq_wait(&client->locks.ended, deadline_ns) < 0)
+        if (!await_end(client, deadline_ns))
             break; /* its fiber goes on */
     }
 }
@@ -434,7 +443,7 @@ void client_locks_close(struct client_file *file)
     struct client *client = file->client;
     uint64_t deadline_ns = client_deadline_ns(client, env_now_ns());
     while (client->locks.lockers.count > 0 && closing(file)) {
-        if (waitq_wait(&client->locks.ended, deadline_ns) < 0)
+        if (!await_end(client, deadline_ns))
             break; /* its fiber goes on */
     }
 }

@@ -217,6 +217,8 @@ static may_yield int ask(struct map_client *client, const struct net_addr *addr,
     struct rpc_call call = {
         .type = RPC_MAP_GET, .body = &body, .deadline_ns = env_now_ns() + timeout};
     int result = rpc_call(client->rpc, addr, &call);
+    if (call.reply)
+        client->heard_ns = env_now_ns();
     if (result >= 0)
         result = take_reply(client, addr, &call);
     rpc_call_fini(&call);
@@ -354,6 +356,12 @@ static may_yield void poke_fiber(void *arg)
             fiber_sleep(MIN(RETRY_FIRST_NS << i, RETRY_MAX_NS));
     }
     client->poking = false;
+}
+
+bool map_client_is_cut_off(const struct map_client *client, uint64_t heard_ns)
+{
+    const uint64_t due_ns = MAX(client->heard_ns, heard_ns) + MAP_POLL_WAIT_NS + MAP_POLL_SLACK_NS;
+    return client->failures > 0 && env_now_ns() >= due_ns;
 }
 
 void map_client_poke(struct map_client *client)

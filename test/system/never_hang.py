@@ -32,6 +32,7 @@ SLACK = 1.0   # of a busy machine
 AT_ONCE = 1.0
 END = 5.0     # umount, and the end of a mount's process
 MIB = 1 << 20
+CROWD = 60
 BACKGROUND_MAX = 128  # FUSE_BACKGROUND_MAX
 
 
@@ -187,6 +188,44 @@ CALLS = [
 ]
 
 
+def at_once(calls):
+    """One call that makes all these, each by a thread. It fails as the first one does."""
+    def call():
+        with concurrent.futures.ThreadPoolExecutor(len(calls)) as pool:
+            for future in [pool.submit(each) for each in calls]:
+                future.result()
+    return call
+
+
+def many_locked(path):
+    """One call closes them all, as the end of a program does."""
+    fds = [os.open(f"{path}/{i}", os.O_RDWR | os.O_CREAT) for i in range(CROWD)]
+    for fd in fds:
+        fcntl.lockf(fd, fcntl.LOCK_EX)
+    together = [fcntl.fcntl(fd, fcntl.F_DUPFD, 512) for fd in fds]
+    return lambda: os.closerange(together[0], together[-1] + 1)
+
+
+def renames(path):
+    """Each has two directories of its own."""
+    def prepare(i):
+        os.mkdir(f"{path}/from{i}")
+        os.mkdir(f"{path}/to{i}")
+        cluster.put(f"{path}/from{i}/a", b"")
+        here, there = os.open(f"{path}/from{i}", os.O_RDONLY), os.open(f"{path}/to{i}", os.O_RDONLY)
+        os.fsync(here)
+        return lambda: os.rename("a", "b", src_dir_fd=here, dst_dir_fd=there)
+    return at_once([prepare(i) for i in range(4)])
+
+
+# Calls whose requests Linux makes one after the other. A relaxed mount asks nothing before it has the locks.
+CROWDS = [
+    ("chmods", opened(os.O_RDWR, 0, lambda fd: at_once([lambda: os.fchmod(fd, 0o600)] * CROWD)), ["EIO"]),
+    ("closes", many_locked, ["ok"]),
+    ("renames", renames, ["EIO"]),
+]
+
+
 def start(mnt, calls):
     """Programs that are ready to do these calls, each in a directory of its own."""
     programs = []
@@ -247,11 +286,11 @@ def df(mnt, how, limit=AT_ONCE):
 class Mount:
     """One of our own: its end is looked at."""
 
-    def __init__(self, demo, name):
+    def __init__(self, demo, name, options="rw"):
         self.path = os.path.join(demo.scratch, name)
         pid_file = self.path + ".pid"
         os.mkdir(self.path)
-        run(CLAUDEFS, "mount", demo.addresses, self.path, "-o", f"io_timeout={IO_TIMEOUT:g}s",
+        run(CLAUDEFS, "mount", demo.addresses, self.path, "-o", f"io_timeout={IO_TIMEOUT:g}s,{options}",
             "--log", os.path.join(demo.dir, "mount.log"), "--pid-file", pid_file)
         with open(pid_file) as file:
             self.pid = int(file.read().split()[0])
@@ -405,15 +444,26 @@ def daemons_dying(mount):
     check(killed, "daemons were killed while calls waited")
 
 
+def place_freed(mount, closing, storing):
+    """A RELEASE ends with its daemon. Linux then sends a writeback that it has held back."""
+    all_end([closing], "before the writebacks")
+    killer = threading.Timer(0.7 * IO_TIMEOUT, os.kill, (cluster.child(mount.pid), signal.SIGKILL))
+    killer.start()
+    all_end([storing], "a place is freed")
+    killer.join()
+
+
 def test():
     network(True)
     demo = Cluster(mount=False, size="1G")
     demo.addresses = ",".join(node["addr"] for node in demo.status()["nodes"])
     mounts = [Mount(demo, name) for name in ("used", "idle", "stopped", "open", "replaced", "dying")]
+    mounts += [Mount(demo, "relaxed", "coherence=lazy:60,nodelegate"), Mount(demo, "freed")]
     try:
         for how in ("stopped", "cut off", "killed"):
             outage(demo, mounts[0], how)
-        programs = start(mounts[5].path, CALLS)
+        programs, crowds = start(mounts[5].path, CALLS), start(mounts[6].path, CROWDS)
+        pair = start(mounts[7].path, [call for call in CALLS if call[0] in ("close", "msync-0")])
         file = open(os.path.join(mounts[3].path, "file"), "wb", buffering=0)
         file.write(os.urandom(MIB))
         df(mounts[4].path, "before its daemon dies")
@@ -430,6 +480,8 @@ def test():
             end.result()
         with daemons_dying(mounts[5]):
             all_end(programs, "daemons die")
+        all_end(crowds, "crowds")
+        place_freed(mounts[7], *pair)
     finally:
         network(True)
         for mount in mounts:

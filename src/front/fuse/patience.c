@@ -15,7 +15,9 @@
  *                               a signal that asks for the end? -> the same, later
  *
  * Invariants.
- * W1. However long others have waited, a request has LEAST_NS: servers may be back.
+ * W1. However long others have waited, a request has LEAST_NS: servers may be back. But these times
+ *     add up for programs in a queue of the kernel. So it has only CUT_OFF_NS while no server even
+ *     answers the questions for the map.
  * W2. A change that was dropped may have happened (client/dropped.c). The kernel has heard an
  *     error, so it forgets what it knows of the inode once the outcome is known.
  * W3. Requests that are answered soon are not disturbed by signals (I5 in fuse.c).
@@ -25,6 +27,9 @@
  *     Others wait there, and we do not know since when. If all these places were taken and no
  *     server answers, the next ones have waited with the vain ones. A write(2) is never held back.
  *     A writeback counts so only for HELD_NS after the first vain one, because its bytes are lost.
+ *     One that gets a place before any was vain has waited with the writes of its file.
+ * W6. Renames between directories wait for each other, wherever they are. So all renames have one
+ *     more row in common.
  *
  * Limits. Tables of fixed size: who is displaced waits anew. Signals of programs that the mount's
  * process cannot see (another world of process numbers) are looked at as harmless ones.
@@ -50,10 +55,12 @@
 #include "front/fuse/silence.h"
 #include "map/map.h"
 
-#define AFTER_NS  (200 * NS_PER_MS)
-#define HELD_NS   NS_PER_S
-#define LEAST_NS  (50 * NS_PER_MS)
-#define ASLEEP_NS (10 * NS_PER_MS) /* on a busy machine; all pauses are twice that */
+#define AFTER_NS   (200 * NS_PER_MS)
+#define HELD_NS    NS_PER_S
+#define LEAST_NS   (50 * NS_PER_MS)
+#define CUT_OFF_NS NS_PER_MS
+#define RENAMES    UINT64_MAX       /* W6; no inode has that number */
+#define ASLEEP_NS  (10 * NS_PER_MS) /* on a busy machine; all pauses are twice that */
 
 enum { KERNEL = 1 };             /* who has waited, in fuse_waits.background */
 enum { EXIT_BY_SIGNAL = 0x400 }; /* PF_SIGNALED of the kernel, shown since Linux 2.6 */
@@ -97,15 +104,56 @@ bool fuse_is_of_df(const struct fuse_request *request)
                                      request->head.nodeid == client_root(request->front->client));
 }
 
+static bool is_cut_off(const struct fuse_front *front)
+{
+    return map_client_is_cut_off(client_map(front->client), client_heard_ns(front->client));
+}
+
+/* W1 */
+static uint64_t least_end_ns(const struct fuse_front *front)
+{
+    return env_now_ns() + (is_cut_off(front) ? CUT_OFF_NS : LEAST_NS);
+}
+
+/* W6. The kernel looks up both names and checks rights under the same lock. Callers whom /proc does
+ * not show are taken for renamers, so all this counts only while no server could answer them. */
+static may_yield bool is_of_rename(const struct fuse_request *request)
+{
+    const uint32_t opcode = request->head.opcode;
+    const bool looks = opcode == FUSE_LOOKUP || opcode == FUSE_GETATTR || opcode == FUSE_GETXATTR;
+    if (request->replied || !is_cut_off(request->front))
+        return false;
+    return opcode == FUSE_RENAME || opcode == FUSE_RENAME2 ||
+           (looks && request->device->renames && request->device->renames(request));
+}
+
+/* W5. Since when has an earlier write of the file waited, with no answer to anybody? */
+static uint64_t earlier_write_ns(const struct fuse_request *request)
+{
+    const struct fuse_front *front = request->front;
+    const struct fuse_request *other;
+    list_for_each (other, &front->backgrounds, background) {
+        if (other->head.opcode == FUSE_WRITE && other->head.nodeid == request->head.nodeid &&
+            other->since_ns > client_heard_ns(front->client))
+            return other->since_ns;
+    }
+    return request->begun_ns;
+}
+
 /* When did the first of the requests come with which this one has waited? */
-static uint64_t first_ns(const struct fuse_request *request)
+static may_yield uint64_t first_ns(const struct fuse_request *request)
 {
     struct client *client = request->front->client;
     struct fuse_waits *waits = request->front->waits;
     const uint64_t thread = request->head.pid, inode = request->head.nodeid;
     const uint64_t from_ns = request->begun_ns;
-    const uint64_t own_ns = MIN(since_ns(row_of(waits->threads, thread), thread, from_ns),
-                                since_ns(row_of(waits->inodes, inode), inode, from_ns));
+    uint64_t own_ns = MIN(since_ns(row_of(waits->threads, thread), thread, from_ns),
+                          since_ns(row_of(waits->inodes, inode), inode, from_ns));
+    if (request->front->background_count >= FUSE_BACKGROUND_MAX && fuse_is_writeback(request))
+        own_ns = MIN(own_ns, earlier_write_ns(request));
+    const uint64_t renames_ns = since_ns(row_of(waits->inodes, RENAMES), RENAMES, from_ns);
+    if (renames_ns < own_ns && is_of_rename(request))
+        return renames_ns;
     if (!fuse_may_be_background(request) ||
         (!client_is_silent(client) && map_client_view(client_map(client))))
         return own_ns;
@@ -132,7 +180,7 @@ void fuse_patience_begin(struct fuse_request *request)
     const bool waits =
         fuse_row(request->head.opcode)->kind == FUSE_WAITS && from_ns >= front->resumed_ns;
     if (!waits && !options->hard)
-        request->patience.until_ns = MAX(from_ns + options->io_timeout_ns, env_now_ns() + LEAST_NS);
+        request->patience.until_ns = MAX(from_ns + options->io_timeout_ns, least_end_ns(front));
     client_patience_use(&request->patience);
 }
 
@@ -159,8 +207,13 @@ void fuse_patience_end(struct fuse_request *request)
     if (request->patience.dropped && fuse_request_changes(request) &&
         fuse_row(request->head.opcode)->shows)
         forget_changed(request);
-    if (!request->patience.in_vain)
+    const uint64_t until_ns = request->patience.until_ns;
+    const bool is_over = until_ns != 0 && env_now_ns() >= until_ns && is_cut_off(front);
+    if (!request->patience.in_vain && !is_over) /* not each wait of the client says so */
         return;
+    if (is_of_rename(request))
+        *row_of(front->waits->inodes, RENAMES) =
+            (struct fuse_waited){RENAMES, request->since_ns, env_now_ns()};
     uint64_t thread = request->head.pid, inode = request->head.nodeid, now_ns = env_now_ns();
     *row_of(front->waits->threads, thread) =
         (struct fuse_waited){thread, request->since_ns, now_ns};
@@ -171,7 +224,7 @@ void fuse_patience_end(struct fuse_request *request)
 
 void fuse_patience_ends(struct fuse_request *request)
 {
-    request->patience.until_ns = env_now_ns() + LEAST_NS;
+    request->patience.until_ns = least_end_ns(request->front);
 }
 
 /* ---- signals --------------------------------------------------------------------------------- */
