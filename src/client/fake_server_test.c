@@ -75,9 +75,14 @@ uint64_t map_client_void_version(const struct map_client *client)
     return 0;
 }
 
-bool map_client_is_cut_off(const struct map_client *client, uint64_t heard_ns)
+bool map_client_is_cut_off(const struct map_client *client)
 {
     return false; /* its groups fail, and the map stays */
+}
+
+uint64_t map_client_back_ns(const struct map_client *client)
+{
+    return 0;
 }
 
 void map_client_poke(struct map_client *client)

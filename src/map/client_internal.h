@@ -47,7 +47,9 @@ struct map_client {
     int refusal;         /* why servers that were asked last do not want us; 0: they do */
     uint32_t rejections; /* polls in a row whose key did not count */
     uint32_t suspects;   /* reports under way */
-    uint64_t heard_ns;   /* when a server last answered a question for the map */
+    uint64_t led_ns;     /* when the leader last answered a question for the map */
+    bool missed;         /* such a question has failed since */
+    uint64_t back_ns;    /* when it was last cut off */
 
     uint64_t beat_ns;     /* of a server: when its last heartbeat was acknowledged */
     uint64_t in_touch_ns; /* when the last gap between those ended */

@@ -204,6 +204,24 @@ static int take_reply(struct map_client *client, const struct net_addr *from,
     return result;
 }
 
+bool map_client_is_cut_off(const struct map_client *client)
+{
+    return client->missed && env_now_ns() >= client->led_ns + MAP_POLL_WAIT_NS + MAP_POLL_SLACK_NS;
+}
+
+uint64_t map_client_back_ns(const struct map_client *client)
+{
+    return client->back_ns;
+}
+
+static void note_leader_answer(struct map_client *client)
+{
+    if (map_client_is_cut_off(client))
+        client->back_ns = env_now_ns();
+    client->led_ns = env_now_ns();
+    client->missed = false;
+}
+
 /* One MAP_GET. 0, or an error of the call. */
 static may_yield int ask(struct map_client *client, const struct net_addr *addr, uint64_t wait_ns)
 {
@@ -217,10 +235,11 @@ static may_yield int ask(struct map_client *client, const struct net_addr *addr,
     struct rpc_call call = {
         .type = RPC_MAP_GET, .body = &body, .deadline_ns = env_now_ns() + timeout};
     int result = rpc_call(client->rpc, addr, &call);
-    if (call.reply)
-        client->heard_ns = env_now_ns();
     if (result >= 0)
         result = take_reply(client, addr, &call);
+    if (result == 0 && client->leader_known && memcmp(addr, &client->leader, sizeof *addr) == 0)
+        note_leader_answer(client);
+    client->missed |= result < 0 || !client->leader_known;
     rpc_call_fini(&call);
     return result;
 }
@@ -356,12 +375,6 @@ static may_yield void poke_fiber(void *arg)
             fiber_sleep(MIN(RETRY_FIRST_NS << i, RETRY_MAX_NS));
     }
     client->poking = false;
-}
-
-bool map_client_is_cut_off(const struct map_client *client, uint64_t heard_ns)
-{
-    const uint64_t due_ns = MAX(client->heard_ns, heard_ns) + MAP_POLL_WAIT_NS + MAP_POLL_SLACK_NS;
-    return client->failures > 0 && env_now_ns() >= due_ns;
 }
 
 void map_client_poke(struct map_client *client)

@@ -119,6 +119,7 @@ struct fuse_front {
     struct fiber_mutex append_turns[FUSE_WAITED]; /* by inode */
     struct fuse_appended appended[FUSE_WAITED];   /* under these turns */
     struct fuse_waits *waits;                     /* in the kept memory */
+    struct fuse_waited moves;                     /* W6 in patience.c */
     struct timer silence_watch;                   /* silence.c */
     uint64_t resumed_ns;     /* when this daemon took over; 0: it is the first */
     struct list backgrounds; /* requests that may be of that kind, oldest first */

@@ -703,6 +703,10 @@ static void silent_body(void)
     fiber_sleep(NS_PER_S); /* whoever comes later has not waited */
     start_ns = env_now_ns();
     CHECK(serve(&call) == -EIO && env_now_ns() - start_ns >= 60 * NS_PER_S);
+    while (env_now_ns() < start_ns + 120 * NS_PER_S) /* who tries again and again waits anew */
+        CHECK(serve(&call) == -EIO);
+    start_ns = env_now_ns();
+    CHECK(serve(&call) == -EIO && env_now_ns() - start_ns >= 60 * NS_PER_S);
     fake.faults[RPC_GETATTR].count = 0;
     CHECK(serve(&call) == 0 && release(&file) == 0);
 }

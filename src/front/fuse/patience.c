@@ -16,8 +16,8 @@
  *
  * Invariants.
  * W1. However long others have waited, a request has LEAST_NS: servers may be back. But these times
- *     add up for programs in a queue of the kernel. So it has only CUT_OFF_NS while no server even
- *     answers the questions for the map.
+ *     add up for programs in a queue of the kernel. So it has only CUT_OFF_NS while no leader of
+ *     the map answers.
  * W2. A change that was dropped may have happened (client/dropped.c). The kernel has heard an
  *     error, so it forgets what it knows of the inode once the outcome is known.
  * W3. Requests that are answered soon are not disturbed by signals (I5 in fuse.c).
@@ -26,10 +26,12 @@
  * W5. The kernel has only FUSE_BACKGROUND_MAX reads of pages, writebacks and RELEASEs under way.
  *     Others wait there, and we do not know since when. If all these places were taken and no
  *     server answers, the next ones have waited with the vain ones. A write(2) is never held back.
- *     A writeback counts so only for HELD_NS after the first vain one, because its bytes are lost.
- *     One that gets a place before any was vain has waited with the writes of its file.
- * W6. Renames between directories wait for each other, wherever they are. So all renames have one
- *     more row in common.
+ *     A writeback that gets a place before any was vain has waited with the writes of its file.
+ * W6. Renames between directories wait for each other, wherever they are. So they have one more
+ *     row in common.
+ * W7. A program that tries again and again looks like a queue. So a vain wait counts only until
+ *     servers are back, and for one more io_timeout at most. For pages that time is HELD_NS:
+ *     a failed writeback loses bytes, and a failed read may end its program.
  *
  * Limits. Tables of fixed size: who is displaced waits anew. Signals of programs that the mount's
  * process cannot see (another world of process numbers) are looked at as harmless ones.
@@ -59,10 +61,9 @@
 #define HELD_NS    NS_PER_S
 #define LEAST_NS   (50 * NS_PER_MS)
 #define CUT_OFF_NS NS_PER_MS
-#define RENAMES    UINT64_MAX       /* W6; no inode has that number */
 #define ASLEEP_NS  (10 * NS_PER_MS) /* on a busy machine; all pauses are twice that */
 
-enum { KERNEL = 1 };             /* who has waited, in fuse_waits.background */
+enum { KERNEL = 1 };             /* who has waited, in a row of the whole mount */
 enum { EXIT_BY_SIGNAL = 0x400 }; /* PF_SIGNALED of the kernel, shown since Linux 2.6 */
 
 /* ---- time ------------------------------------------------------------------------------------ */
@@ -72,12 +73,17 @@ static struct fuse_waited *row_of(struct fuse_waited *table, uint64_t who)
     return &table[hash_u64(who) % FUSE_WAITED];
 }
 
-/* Since when has he waited, if he comes now? */
-static uint64_t since_ns(const struct fuse_waited *row, uint64_t who, uint64_t now_ns)
+/* Since when has he waited, if the request is his? The time for which he has waited counts until
+ * more_ns after io_timeout (W7). */
+static uint64_t since_ns(const struct fuse_request *request, const struct fuse_waited *row,
+                         uint64_t who, uint64_t more_ns)
 {
-    return who && !PLANT(FUSE_WAITS_ANEW) && row->who == who && now_ns < row->until_ns + AFTER_NS
-               ? row->since_ns
-               : now_ns;
+    struct client *client = request->front->client;
+    const uint64_t now_ns = request->begun_ns;
+    const bool follows = who && row->who == who && now_ns < row->until_ns + AFTER_NS;
+    const bool lasts = row->since_ns >= map_client_back_ns(client_map(client)) &&
+                       now_ns < row->since_ns + client_options_of(client)->io_timeout_ns + more_ns;
+    return follows && lasts && !PLANT(FUSE_WAITS_ANEW) ? row->since_ns : now_ns;
 }
 
 bool fuse_may_be_background(const struct fuse_request *request)
@@ -106,7 +112,7 @@ bool fuse_is_of_df(const struct fuse_request *request)
 
 static bool is_cut_off(const struct fuse_front *front)
 {
-    return map_client_is_cut_off(client_map(front->client), client_heard_ns(front->client));
+    return map_client_is_cut_off(client_map(front->client));
 }
 
 /* W1 */
@@ -115,16 +121,22 @@ static uint64_t least_end_ns(const struct fuse_front *front)
     return env_now_ns() + (is_cut_off(front) ? CUT_OFF_NS : LEAST_NS);
 }
 
-/* W6. The kernel looks up both names and checks rights under the same lock. Callers whom /proc does
- * not show are taken for renamers, so all this counts only while no server could answer them. */
-static may_yield bool is_of_rename(const struct fuse_request *request)
+/* W6. The kernel looks up both names and checks rights under the same lock. */
+static may_yield bool may_be_of_move(const struct fuse_request *request)
 {
+    const struct fuse_device *device = request->device;
     const uint32_t opcode = request->head.opcode;
-    const bool looks = opcode == FUSE_LOOKUP || opcode == FUSE_GETATTR || opcode == FUSE_GETXATTR;
+    uint64_t to;
     if (request->replied || !is_cut_off(request->front))
         return false;
-    return opcode == FUSE_RENAME || opcode == FUSE_RENAME2 ||
-           (looks && request->device->renames && request->device->renames(request));
+    if (opcode == FUSE_LOOKUP || opcode == FUSE_GETATTR || opcode == FUSE_GETXATTR)
+        return device->changes_name && device->renames && device->changes_name(request) &&
+               device->renames(request);
+    if ((opcode != FUSE_RENAME && opcode != FUSE_RENAME2) ||
+        request->head.len < sizeof request->head + sizeof to)
+        return false;
+    memcpy(&to, request->buf->data + sizeof request->head, sizeof to); /* both begin with it */
+    return to != request->head.nodeid;
 }
 
 /* W5. Since when has an earlier write of the file waited, with no answer to anybody? */
@@ -143,25 +155,27 @@ static uint64_t earlier_write_ns(const struct fuse_request *request)
 /* When did the first of the requests come with which this one has waited? */
 static may_yield uint64_t first_ns(const struct fuse_request *request)
 {
-    struct client *client = request->front->client;
-    struct fuse_waits *waits = request->front->waits;
+    const struct fuse_front *front = request->front;
+    struct client *client = front->client;
+    struct fuse_waits *waits = front->waits;
     const uint64_t thread = request->head.pid, inode = request->head.nodeid;
-    const uint64_t from_ns = request->begun_ns;
-    uint64_t own_ns = MIN(since_ns(row_of(waits->threads, thread), thread, from_ns),
-                          since_ns(row_of(waits->inodes, inode), inode, from_ns));
-    if (request->front->background_count >= FUSE_BACKGROUND_MAX && fuse_is_writeback(request))
+    const uint64_t timeout_ns = client_options_of(client)->io_timeout_ns;
+    const bool writes_back = fuse_is_writeback(request);
+    const uint64_t more_ns =
+        writes_back || request->head.opcode == FUSE_READ ? HELD_NS : timeout_ns;
+    uint64_t own_ns = MIN(since_ns(request, row_of(waits->threads, thread), thread, timeout_ns),
+                          since_ns(request, row_of(waits->inodes, inode), inode, more_ns));
+    if (writes_back && front->background_count >= FUSE_BACKGROUND_MAX)
         own_ns = MIN(own_ns, earlier_write_ns(request));
-    const uint64_t renames_ns = since_ns(row_of(waits->inodes, RENAMES), RENAMES, from_ns);
-    if (renames_ns < own_ns && is_of_rename(request))
-        return renames_ns;
-    if (!fuse_may_be_background(request) ||
-        (!client_is_silent(client) && map_client_view(client_map(client))))
+    const uint64_t moves_ns = since_ns(request, &front->moves, KERNEL, timeout_ns);
+    if (moves_ns < own_ns && may_be_of_move(request))
+        return moves_ns;
+    const bool may_be_held = /* W5 */
+        fuse_may_be_background(request) && (request->head.opcode != FUSE_WRITE || writes_back);
+    if (!may_be_held || (!client_is_silent(client) && map_client_view(client_map(client))))
         return own_ns;
-    const uint64_t crowd_ns = since_ns(&waits->background, KERNEL, from_ns); /* W5 */
-    const uint64_t held_ns = crowd_ns + client_options_of(client)->io_timeout_ns + HELD_NS;
-    const bool was_held =
-        request->head.opcode != FUSE_WRITE || (fuse_is_writeback(request) && from_ns < held_ns);
-    return was_held ? MIN(own_ns, crowd_ns) : own_ns;
+    return MIN(own_ns,
+               since_ns(request, &waits->background, KERNEL, writes_back ? HELD_NS : timeout_ns));
 }
 
 void fuse_patience_begin(struct fuse_request *request)
@@ -211,13 +225,14 @@ void fuse_patience_end(struct fuse_request *request)
     const bool is_over = until_ns != 0 && env_now_ns() >= until_ns && is_cut_off(front);
     if (!request->patience.in_vain && !is_over) /* not each wait of the client says so */
         return;
-    if (is_of_rename(request))
-        *row_of(front->waits->inodes, RENAMES) =
-            (struct fuse_waited){RENAMES, request->since_ns, env_now_ns()};
+    if (may_be_of_move(request))
+        front->moves = (struct fuse_waited){KERNEL, request->since_ns, env_now_ns()};
     uint64_t thread = request->head.pid, inode = request->head.nodeid, now_ns = env_now_ns();
     *row_of(front->waits->threads, thread) =
         (struct fuse_waited){thread, request->since_ns, now_ns};
-    *row_of(front->waits->inodes, inode) = (struct fuse_waited){inode, request->since_ns, now_ns};
+    if (request->head.opcode != FUSE_FLUSH && request->head.opcode != FUSE_RELEASE) /* no queue */
+        *row_of(front->waits->inodes, inode) =
+            (struct fuse_waited){inode, request->since_ns, now_ns};
     if (fuse_may_be_background(request) && front->background_count >= FUSE_BACKGROUND_MAX)
         front->waits->background = (struct fuse_waited){KERNEL, request->since_ns, now_ns};
 }
