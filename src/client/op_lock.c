@@ -23,6 +23,8 @@
  *     is sent before the unlock: by it, other mounts know that their pages are old.
  * F5. A lasting owner who takes a range to another session has lost it here, as in F3. When he
  *     closes the file here, he keeps what he has there (L7 in meta/range_row.c).
+ * F6. A failed request of an owner who had nothing, or who unlocks all that he has, ends his locks
+ *     as a close does. He then begins anew. So a short outage leaves no lock that nobody wants.
  *
  * Failures. A request without an answer may have given the lock or not. Such a locker counts as
  * lost. Giving locks back is repeated until a server has answered, or the session is over.
@@ -236,6 +238,16 @@ static may_yield int wait_for(struct client_lock_wait *wait)
     }
 }
 
+/* F6. This request has failed. Is there no lock that he counts on? */
+static bool wants_nothing(const struct client_locker *locker, const struct range_lock *range)
+{
+    const struct range_locks *held = locker_held(locker);
+    if (!locker->row->lost || locker->row->ending || locker->lasts)
+        return false;
+    return held->count == 0 || (range->mode == RANGE_FREE && range->first <= held->list[0].first &&
+                                range->last >= held->list[held->count - 1].last);
+}
+
 int client_lock(struct client_file *file, const struct client_lock *lock,
                 struct client_patience *patience)
 {
@@ -251,6 +263,7 @@ int client_lock(struct client_file *file, const struct client_lock *lock,
     int result = locker_take(file, lock, &locker);
     if (result < 0)
         return result;
+    const bool was_lost = locker->row->lost;
     if (locker->lasts != lock->lasts) {
         result = -EINVAL;
     } else if (lock->reclaims) {
@@ -272,6 +285,8 @@ int client_lock(struct client_file *file, const struct client_lock *lock,
         if (result == -EAGAIN && gives_way(locker) && ask(locker, &everything, 0) < 0)
             result = -EIO;
     }
+    if (result == -EIO && !was_lost && wants_nothing(locker, &lock->range))
+        end(locker);
     put(locker);
     return result;
 }

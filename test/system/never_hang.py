@@ -313,6 +313,14 @@ class Mount:
             os.kill(self.pid, signal.SIGKILL)
 
 
+def is_free(file):
+    try:
+        fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        return True
+    except OSError:
+        return False
+
+
 class Held:
     """Files that this program has open while all servers are away."""
 
@@ -333,6 +341,12 @@ class Held:
         sync = os.open(path, os.O_RDONLY)
         os.fsync(sync)
         os.close(sync)
+        self.given_back = os.open(os.path.join(path, "given-back"), os.O_RDWR | os.O_CREAT)
+        fcntl.flock(self.given_back, fcntl.LOCK_EX)
+
+    def unlock_in_vain(self):
+        with contextlib.suppress(OSError):
+            fcntl.flock(self.given_back, fcntl.LOCK_UN)
 
     def all(self):
         return self.read, self.write, self.unlinked, self.locked
@@ -364,7 +378,10 @@ class Held:
             lock = "lost, and its owner told"
         note(f"{how}: open files went on within {time.monotonic() - begin:.2f} s; lock: {lock}; "
              f"bytes without an fsync: {told}")
-        for fd in (*self.all(), self.unsynced):
+        with open(os.path.join(self.path, "given-back"), "rb") as file:
+            wait_for(lambda: is_free(file), 10, f"{how}: the end of a lock whose unlock has failed")
+        wait_for(lambda: is_free(self.given_back), 10, f"{how}: its owner to lock again")
+        for fd in (*self.all(), self.unsynced, self.given_back):
             os.close(fd)
 
 
@@ -417,7 +434,10 @@ def outage(demo, mount, how):
     time.sleep(1.2)  # leases end: nothing is known any more
     away(demo, how)
     all_die(dying, how)
+    unlocker = threading.Thread(target=held.unlock_in_vain)
+    unlocker.start()
     all_end(ending, how)
+    unlocker.join()
     df(mount.path, how)
     back(demo, pids, how)
     begin = time.monotonic()
