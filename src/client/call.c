@@ -17,8 +17,8 @@ enum { TIER_TIMEOUTS = 5 };
 static int give_up(struct client *client, const struct map_ask *ask)
 {
     client->stats.timeouts++;
-    if (ask->type == RPC_FEED_SUM) /* the status asks all groups at once, and names their silence */
-        return -EIO;
+    if (ask->type == RPC_FEED_SUM || ask->type == RPC_STATFS)
+        return -EIO; /* these go to all groups at once, and their callers do without */
     log_warn("client-timeout", "request=%s ino=%llx last=%s why=\"%s\" effect=\"no answer\"",
              rpc_row(ask->type)->name, (unsigned long long)ask->ino, error_name(ask->last_error),
              error_text(ask->last_error));

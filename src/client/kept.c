@@ -574,14 +574,24 @@ static void mtimes_restore(struct client *client)
 
 /* ---- sessions ------------------------------------------------------------------------------ */
 
-bool kept_has_unsent(const struct client_kept *kept)
+struct kept_unsent kept_unsent(const struct client_kept *kept)
 {
-    bool any = false;
-    for (uint32_t i = 0; i < KEPT_RUNS; i++)
-        any |= kept->behind.runs[i].ino != 0;
+    struct kept_unsent unsent = {0};
+    for (const struct kept_run *run = kept->behind.runs; run < kept->behind.runs + KEPT_RUNS;
+         run++) {
+        unsent.any |= run->ino != 0;
+        unsent.bytes += run->ino != 0 ? run->bytes : 0;
+    }
     for (const struct kept_batch *batch = kept->steps.batches;
          batch < kept->steps.batches + KEPT_BATCHES; batch++)
-        any |= batch->group != 0 && batch->sent < batch->used;
+        unsent.steps |= batch->group != 0 && batch->sent < batch->used;
+    unsent.any |= unsent.steps;
+    return unsent;
+}
+
+bool kept_has_unsent(const struct client_kept *kept)
+{
+    bool any = kept_unsent(kept).any;
     for (uint32_t i = 0; kept->mtime_any && i < KEPT_MTIMES; i++)
         any |= kept->mtimes[i].ino != 0;
     return any;
@@ -593,7 +603,8 @@ void kept_inherit(struct client_kept *kept)
     kept->df = (struct kept_df){0};
     for (uint32_t i = 0; kept->mtime_any && i < KEPT_MTIMES; i++)
         kept->mtimes[i].at_ns = 0;
-    kept->steps.told_count = 0; /* another kernel, and perhaps another clock */
+    memset(kept->dirty, 0, sizeof kept->dirty); /* any program's fsync would tell of their loss */
+    kept->steps.told_count = 0;                 /* another kernel, and perhaps another clock */
 }
 
 void client_kept_begin(struct client *client)

@@ -184,7 +184,14 @@ struct client_kept {
     struct kept_behind behind;
 };
 
-/* Is there something that a program was told is done, and that servers may not have? */
+/* What programs were told is done, and servers may not have. */
+struct kept_unsent {
+    bool any;
+    uint64_t bytes; /* of writes */
+    bool steps;     /* there are changes in delegated directories */
+};
+struct kept_unsent kept_unsent(const struct client_kept *kept);
+/* Is there any of that, or a time of modification? */
 bool kept_has_unsent(const struct client_kept *kept);
 /* Another mount is to continue the session, perhaps after a restart of the machine. It calls
  * client_files_restored, without any file. */

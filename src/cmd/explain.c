@@ -125,6 +125,9 @@ static void print_one(const struct explanation *row)
     print_field("means", row->means);
     print_field("effect", row->effect);
     print_field("fix", row->fix);
+    if (strcmp(row->kind, "event") == 0)
+        print_field("note",
+                    "This is for lines of level warn or error. One of level info is no problem.");
 }
 
 static void print_list(void)

@@ -331,6 +331,10 @@ EVENT("mount-cache", "A file in the mount's cache_dir cannot be made or used any
 EVENT("mount-unsent", "The mount has ended before servers had all that programs have written.",
       "Those writes lie in its cache_dir. Other mounts do not see them yet.",
       "Mount the same cluster again with that cache_dir, before others change these files.")
+EVENT(
+    "mount-lost", "A mount without a cache_dir has ended before servers had all its writes.",
+    "What programs had written last, and not fsynced, may be lost.",
+    "Write those files again. claudefs umount refuses such an end, and cache_dir keeps the writes.")
 EVENT("client-cache",
       "The disk of the mount's cache_dir has failed, was slow, or gave wrong bytes.",
       "The mount reads from the servers instead. Programs get the right bytes.",

@@ -28,6 +28,8 @@ static const char *mount_source(const struct mount_start *start)
     return start->source ? start->source : report_text("claudefs:%s", start->addresses);
 }
 
+enum { SEND_WAIT_MS = 3000, SEND_PAUSE_US = 20000 };
+
 static int not_mounted(const struct mount_start *start, const char *why)
 {
     return report_error(EX_UNAVAILABLE,
@@ -262,12 +264,37 @@ int command_mount(const struct command_line *line)
     return fstab ? mount_start_for_good(&start) : mount_start(&start);
 }
 
+/* Linux does not ask a mount before it unmounts it, so we do. An exit code. */
+static int await_sent(const char *path)
+{
+    const uint64_t until_ms = process_now_ms() + SEND_WAIT_MS;
+    struct mount_told told;
+    int result;
+    while ((result = mount_hear(path, &told)) == 0 && told.unsent[0] && process_now_ms() < until_ms)
+        usleep(SEND_PAUSE_US);
+    if (result != -ETIMEDOUT && (result < 0 || !told.unsent[0]))
+        return EX_OK;
+    return report_error(
+        EX_TEMPFAIL,
+        &(struct report){
+            .what = "cannot unmount",
+            .where = path,
+            .why = result < 0 ? "its process does not answer, and may have writes to send"
+                              : report_text("servers have not got %s", told.unsent),
+            .effect = "nothing was changed",
+            .fix = "try again when servers answer and no program writes; --force may lose them"});
+}
+
 int command_umount(const struct command_line *line)
 {
     const char *path = absolute(line->arguments[0]);
     if (!path)
         return EX_NOINPUT;
-    int result = mount_end(path, command_flag(line, "force") ? MOUNT_END_FORCE : MOUNT_END_ORDERLY);
+    const bool force = command_flag(line, "force");
+    const int exit_code = force || !mount_present(path) ? EX_OK : await_sent(path);
+    if (exit_code != EX_OK)
+        return exit_code;
+    int result = mount_end(path, force ? MOUNT_END_FORCE : MOUNT_END_ORDERLY);
     if (result == 0)
         return EX_OK;
     return report_error(

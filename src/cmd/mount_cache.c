@@ -322,6 +322,11 @@ const char *mount_cache_open(const char *path, struct mount_cache_fds fds, bool 
     return NULL;
 }
 
+bool mount_cache_keeps(void)
+{
+    return cache.mapped != NULL;
+}
+
 void mount_cache_close(bool may_go_on)
 {
     if (!cache.mapped)

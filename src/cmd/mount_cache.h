@@ -27,6 +27,8 @@ const char *mount_cache_open(const char *path, struct mount_cache_fds fds, bool 
 /* The disk for file data, of that size, for the calling reactor. NULL: the log says why there is
  * none. */
 struct disk *mount_cache_disk(uint64_t bytes);
+/* Would the next mount find what this one has not sent? */
+bool mount_cache_keeps(void);
 /* No fiber runs any more. may_go_on: this daemon has failed, and the keeper may start another one;
  * else the mount has ended. Does nothing without mount_cache_open. */
 void mount_cache_close(bool may_go_on);

@@ -230,6 +230,15 @@ static may_yield int serve_fiber(void *context)
     return fuse_front_run(client, &fuse_options);
 }
 
+static void tell_loss(const struct serving *serving)
+{
+    char unsent[MOUNT_UNSENT_TEXT];
+    mount_unsent_print(serving->kept, unsent);
+    if (unsent[0] && !mount_cache_keeps())
+        log_error("mount-lost", "path=%s lost=\"%s\" why=\"no server has taken them in time\"",
+                  serving->serve->path, unsent);
+}
+
 static const char *why_not(int result)
 {
     if (result == -ERR_TIMED_OUT)
@@ -279,6 +288,8 @@ int mount_serve(const struct mount_serve *serve)
     }
     if (result >= 0)
         result = session_run("mount", serve_fiber, &serving);
+    if (result == 0)
+        tell_loss(&serving);
     if (result <= 0)
         mount_cache_close(result < 0 && serving.keep && fuse_keep_serves(serving.keep));
     if (result >= 0)

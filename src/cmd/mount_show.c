@@ -9,6 +9,7 @@
 #include <sysexits.h>
 #include <unistd.h>
 
+#include "client/kept.h"
 #include "cmd/demo_dir.h"
 #include "cmd/key_rights.h"
 #include "cmd/mount_point.h"
@@ -22,6 +23,7 @@
 #define GIVEN     "given"
 #define INODE     "inode"
 #define PROCESS   "process"
+#define UNSENT    "unsent"
 
 /* ---- in the mount's process ----------------------------------------------------------------- */
 
@@ -63,6 +65,26 @@ static void add_options(char *text, const struct client_options *options)
             seconds(options->io_timeout_ns));
 }
 
+void mount_unsent_print(const struct client_kept *kept, char text[MOUNT_UNSENT_TEXT])
+{
+    const struct kept_unsent unsent = kept_unsent(kept);
+    text[0] = '\0';
+    if (unsent.any)
+        snprintf(text, MOUNT_UNSENT_TEXT, "%llu bytes of writes%s",
+                 (unsigned long long)unsent.bytes,
+                 unsent.steps ? ", and new or changed files" : "");
+}
+
+static void add_unsent(char *text, const struct client *client)
+{
+    char unsent[MOUNT_UNSENT_TEXT];
+    mount_unsent_print(client_kept(client), unsent);
+    if (unsent[0] && mount_cache_keeps())
+        add(text, "cache_dir", "has %s that are not sent", unsent);
+    else if (unsent[0])
+        add(text, UNSENT, "%s", unsent);
+}
+
 void mount_describe(const struct mount_serve *serve, const struct session_seeds *known,
                     const struct client *client, const struct fuse_load *load,
                     const char *metrics_url, char *text)
@@ -93,6 +115,7 @@ void mount_describe(const struct mount_serve *serve, const struct session_seeds 
     add(text, "session", "%llu", (unsigned long long)client_session(client));
     add(text, "metrics", "%s", metrics_url[0] ? metrics_url : "are not served");
     add(text, "open files", "%u", stats.open_files);
+    add_unsent(text, client);
     if (load->requests > 0)
         add(text, "waiting", "%u calls of programs, the first for %.1f s", load->requests,
             seconds(load->oldest_ns));
@@ -162,6 +185,7 @@ int mount_hear(const char *path, struct mount_told *ret_told)
     ret_told->addresses = value_of(text, ADDRESSES);
     ret_told->ino = strtoull(value_of(text, INODE), NULL, 10);
     ret_told->pid = (int)strtol(value_of(text, PROCESS), NULL, 10);
+    ret_told->unsent = value_of(text, UNSENT);
     ret_told->text = report_text("%s", text);
     return 0;
 }

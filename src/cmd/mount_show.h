@@ -9,6 +9,10 @@
 #include "front/fuse/fuse.h"
 #include "session/session.h"
 
+/* What the mount has yet to send, in words; "" if there is nothing. */
+enum { MOUNT_UNSENT_TEXT = 80 };
+void mount_unsent_print(const struct client_kept *kept, char text[MOUNT_UNSENT_TEXT]);
+
 /* Write what is in force: less than FUSE_DESCRIPTION_MAX bytes, ended by a zero. known: the
  * servers that commands are to ask. */
 void mount_describe(const struct mount_serve *serve, const struct session_seeds *known,
@@ -26,6 +30,7 @@ struct mount_told {
     const char *addresses; /* those of its servers now, */
     uint64_t ino;          /* and the inode at the place of the mount */
     int pid;               /* that serves it */
+    const char *unsent;    /* what its end would lose; "": nothing */
     const char *text;      /* all that claudefs mount --show prints */
 };
 /* 0; -EXDEV: neither root nor this user has made the mount; or as mount_ask. */

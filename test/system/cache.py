@@ -10,6 +10,7 @@ import signal
 import struct
 import subprocess
 import threading
+import types
 
 import cluster
 from cluster import CLAUDEFS, Cluster, check, child, read, run, start_ticks, wait_for
@@ -168,6 +169,41 @@ def writes(demo, mount):
         check(read(os.path.join(mount.mnt, "log")) == a, "what a crash of the machine has left is not sent")
 
 
+def after_blackout(demo, mount):
+    """Servers lose what the last mount has not fsynced. That is no error of the next mount's programs."""
+    with mount, open(os.path.join(mount.mnt, "blackout"), "wb", buffering=0) as file:
+        file.write(b"a" * 9000)
+        os.fsync(file.fileno())
+        servers = demo.pids(mount=False)
+        file.write(b"b" * 9000)
+        read(os.path.join(demo.mnt, "blackout"))  # they are sent, and not flushed
+        file.write(b"c")
+        for pid in servers:
+            os.kill(pid, signal.SIGKILL)
+        writer = subprocess.Popen(["echo", "kept back"], stdout=file, stderr=subprocess.DEVNULL)
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            writer.wait(1)
+        mount.end(signal.SIGKILL)
+        writer.wait()
+        with contextlib.suppress(OSError):
+            file.close()
+    demo.up("--no-mount")
+    with mount, open(os.path.join(mount.mnt, "unrelated"), "wb") as file:
+        os.fsync(file.fileno())
+
+
+def umount_asks(demo):
+    """Without a cache_dir, an unmount would lose what is not sent."""
+    with demo.second_mount(name="plain") as mnt:
+        keeper = demo.keeper_pid("plain")
+        with unsent(demo, types.SimpleNamespace(mnt=mnt), ["log"]):
+            said = cluster.complaint(75, CLAUDEFS, "umount", mnt)
+            check("9000 bytes" in said, f"umount says what it would lose: {said}")
+            os.kill(keeper, signal.SIGTERM)
+            wait_for(lambda: start_ticks(keeper) is None, 20, "the mount to end")
+    check(b"mount-lost" in read(os.path.join(demo.dir, "plain.log")), "the log says what is lost")
+
+
 def append_through(demo, mount, name, fault):
     """The fault comes while bytes are on their way. Locks need pages of `kept` that have no room yet."""
     with open(os.path.join(mount.mnt, name), "ab", buffering=0) as file:
@@ -222,6 +258,8 @@ def test():
         mount = Mount(demo, os.path.join(demo.base, "cache"))
         data(demo, mount)
         writes(demo, mount)
+        umount_asks(demo)
+        after_blackout(demo, mount)
         check("another mount uses" in second.communicate(timeout=60)[1], "one directory serves one mount")
     if os.geteuid() == 0:
         bad_disks(demo)
