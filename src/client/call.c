@@ -12,6 +12,7 @@
  * minutes. So such a call waits TIER_TIMEOUTS times as long as one that reaches no server. */
 enum { TIER_TIMEOUTS = 5 };
 #define WANTED_NS     (100 * NS_PER_MS) /* then a wait looks whether it is still wanted */
+#define STOPPED_NS    NS_PER_S /* a wait that ends so late tells that the process was stopped */
 #define TIER_PAUSE_NS (200 * NS_PER_MS)
 
 static int give_up(struct client *client, const struct map_ask *ask)
@@ -122,14 +123,26 @@ static bool waits_for_tier(const struct client *client)
     return client->tier_ns != 0 && env_now_ns() < client->tier_ns + MAP_ASK_TRY_NS;
 }
 
-void client_patience_excuse(const struct client *client, uint64_t since_ns, uint64_t *deadline_ns)
+static void extend(uint64_t since_ns, uint64_t *deadline_ns)
 {
     struct client_patience *patience = client_patience_now();
-    if (*deadline_ns == 0 || !waits_for_tier(client))
-        return;
     *deadline_ns += env_now_ns() - since_ns;
     if (patience && patience->until_ns != 0)
         patience->until_ns = MAX(patience->until_ns, *deadline_ns);
+}
+
+void client_patience_excuse(const struct client *client, uint64_t since_ns, uint64_t *deadline_ns)
+{
+    if (*deadline_ns != 0 && waits_for_tier(client))
+        extend(since_ns, deadline_ns);
+}
+
+bool client_patience_overslept(uint64_t since_ns, uint64_t *deadline_ns)
+{
+    if (*deadline_ns == 0 || env_now_ns() < MAX(*deadline_ns, since_ns) + STOPPED_NS)
+        return false;
+    extend(since_ns, deadline_ns);
+    return true;
 }
 
 int client_queue(const struct client *client, struct fiber_mutex *mutex)
@@ -146,7 +159,28 @@ int client_queue(const struct client *client, struct fiber_mutex *mutex)
     return -EIO;
 }
 
-/* map_ask, repeated while the answer is that the tier needs time. */
+static void mark_retry(const struct map_ask *ask)
+{
+    if (ask->retry_flags)
+        *ask->retry_flags |= ask->retry_flag;
+}
+
+/* map_ask, repeated if the process has slept through its deadline. Earlier attempts may have
+ * arrived, so they go on counting. */
+static may_yield int ask_awake(struct client *client, struct map_ask *ask)
+{
+    for (uint32_t attempts = 0;; attempts = ask->attempts) {
+        const uint64_t asked_ns = env_now_ns();
+        if (attempts > 0)
+            mark_retry(ask);
+        const int result = map_ask(&client->asker, ask);
+        ask->attempts += attempts;
+        if (result != -ERR_TIMED_OUT || !client_patience_overslept(asked_ns, &ask->deadline_ns))
+            return result;
+    }
+}
+
+/* The same, repeated while the answer is that the tier needs time. */
 static may_yield int ask_patiently(struct client *client, struct map_ask *ask)
 {
     const uint64_t began_ns = env_now_ns();
@@ -154,7 +188,7 @@ static may_yield int ask_patiently(struct client *client, struct map_ask *ask)
     const uint64_t end_ns = ask->deadline_ns ? began_ns + TIER_TIMEOUTS * time_ns : UINT64_MAX;
     for (;;) {
         const uint64_t asked_ns = env_now_ns();
-        int result = map_ask(&client->asker, ask);
+        int result = ask_awake(client, ask);
         if (result != -ERR_FLASH_FULL && result != -ERR_NO_BUCKET)
             return result;
         const bool over = env_now_ns() >= end_ns;
@@ -171,8 +205,7 @@ static may_yield int ask_patiently(struct client *client, struct map_ask *ask)
         map_ask_fini(ask);
         fiber_sleep(TIER_PAUSE_NS);
         client_patience_excuse(client, asked_ns, &ask->deadline_ns);
-        if (ask->retry_flags)
-            *ask->retry_flags |= ask->retry_flag;
+        mark_retry(ask);
     }
 }
 

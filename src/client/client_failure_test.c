@@ -459,6 +459,36 @@ static void silence(void **state)
     fake_play(9, silence_body);
 }
 
+/* On the server, which is ready some time after the client has woken. */
+static void stop_client_fiber(void *arg)
+{
+    fiber_sleep(500 * NS_PER_MS);
+    sim_pause(fake.client_node, true);
+    fiber_sleep(100 * NS_PER_S);
+    sim_pause(fake.client_node, false);
+    fiber_sleep(500 * NS_PER_MS);
+    memset(fake.faults, 0, sizeof fake.faults);
+}
+
+/* The time for which a client is stopped says nothing about servers. */
+static void stopped_body(void)
+{
+    struct client *client = fake_client(&(struct client_options){.io_timeout_ns = 3 * NS_PER_S});
+    struct client_file *file = create(client, "f");
+    struct buf_slice data = {buf_new(1 << 16), 0, 1 << 16};
+    memset(data.buf->data, 7, data.bytes);
+    fake.faults[RPC_OBJ_WRITE] = (struct fake_fault){0, 1u << 30, -ERR_RECOVERING, false};
+    reactor_spawn(sim_node_reactor(fake.server[0]), "stop", stop_client_fiber, NULL);
+    CHECK(client_write(file, 0, data) == 0 && client_fsync(file) == 0);
+    CHECK(env_now_ns() > 100 * NS_PER_S && fake.applied[RPC_OBJ_WRITE] > 0);
+    buf_put(data.buf);
+}
+
+static void stopped(void **state)
+{
+    fake_play(9, stopped_body);
+}
+
 static void rejoin_fiber(void *arg)
 {
     fiber_sleep(300 * NS_PER_S);
@@ -752,6 +782,7 @@ int main(void)
         cmocka_unit_test(failover),
         cmocka_unit_test(named_again),
         cmocka_unit_test(silence),
+        cmocka_unit_test(stopped),
         cmocka_unit_test(close_in_silence),
         cmocka_unit_test(many_closes),
         cmocka_unit_test(end_waits_for_closed_files),

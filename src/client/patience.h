@@ -22,6 +22,9 @@ void client_patience_use(struct client_patience *patience);
 /* If calls have been waiting for the tier, the time since since_ns does not count: *deadline_ns and
  * this fiber's patience are extended by it. */
 void client_patience_excuse(const struct client *client, uint64_t since_ns, uint64_t *deadline_ns);
+/* A wait that began at since_ns, and was to end by the deadline, has ended. If it is far too late,
+ * the process was stopped: both are extended in the same way, and the answer is true. */
+bool client_patience_overslept(uint64_t since_ns, uint64_t *deadline_ns);
 /* The calls that use it end soon, with -EIO or -ERR_CANCELED. One that has sent a change waits for
  * its outcome (dropped.c). */
 void client_patience_drop(struct client *client, struct client_patience *patience);
