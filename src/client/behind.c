@@ -361,8 +361,7 @@ int behind_settle(struct client_inode *inode)
         behind_hurry(inode);
         const uint64_t now_ns = env_now_ns();
         (void)waitq_wait(&behind->done, now_ns + BEHIND_SHIP_NS);
-        if (!client_patience_overslept(now_ns, &end_ns))
-            client_patience_excuse(inode->client, now_ns, &end_ns);
+        client_patience_excuse(inode->client, now_ns, &end_ns);
     }
     return 0;
 }

@@ -7,12 +7,12 @@
 #include "base/assert.h"
 #include "base/log.h"
 #include "base/plant.h"
+#include "env/stop.h"
 
 /* A server that waits for the tier (data/tier.c) is alive, and a store's outage often lasts for
  * minutes. So such a call waits TIER_TIMEOUTS times as long as one that reaches no server. */
 enum { TIER_TIMEOUTS = 5 };
 #define WANTED_NS     (100 * NS_PER_MS) /* then a wait looks whether it is still wanted */
-#define STOPPED_NS    NS_PER_S /* a wait that ends so late tells that the process was stopped */
 #define TIER_PAUSE_NS (200 * NS_PER_MS)
 
 static int give_up(struct client *client, const struct map_ask *ask)
@@ -73,17 +73,23 @@ void client_tidying_ends(struct client_patience *dropped)
 uint64_t client_deadline_ns(const struct client *client, uint64_t now_ns)
 {
     const struct client_patience *patience = client_patience_now();
-    uint64_t until_ns = patience ? patience->until_ns : 0;
+    uint64_t until_ns = patience ? env_after_stop(patience->until_ns) : 0;
     if (client->options.hard)
         return until_ns;
     uint64_t deadline_ns = now_ns + client->options.io_timeout_ns;
     return until_ns ? MIN(deadline_ns, until_ns) : deadline_ns;
 }
 
+bool client_is_due(uint64_t deadline_ns)
+{
+    return deadline_ns != 0 && env_now_ns() >= deadline_ns &&
+           env_now_ns() >= env_after_stop(deadline_ns);
+}
+
 bool client_patience_over(uint64_t deadline_ns)
 {
     const struct client_patience *patience = client_patience_now();
-    return (deadline_ns && env_now_ns() >= deadline_ns) || (patience && patience->dropped);
+    return client_is_due(deadline_ns) || (patience && patience->dropped);
 }
 
 void client_note_in_vain(void)
@@ -103,12 +109,12 @@ void client_waited_in_vain(struct client *client, uint64_t replies, uint64_t beg
 bool client_wait(struct waitq *wait, uint64_t deadline_ns)
 {
     if (client_patience_over(deadline_ns)) {
-        if (deadline_ns != 0 && env_now_ns() >= deadline_ns)
+        if (client_is_due(deadline_ns))
             client_note_in_vain();
         return false;
     }
     const uint64_t look_ns = env_now_ns() + WANTED_NS;
-    (void)waitq_wait(wait, deadline_ns ? MIN(deadline_ns, look_ns) : look_ns);
+    (void)waitq_wait(wait, deadline_ns ? MIN(env_after_stop(deadline_ns), look_ns) : look_ns);
     return true;
 }
 
@@ -123,26 +129,14 @@ static bool waits_for_tier(const struct client *client)
     return client->tier_ns != 0 && env_now_ns() < client->tier_ns + MAP_ASK_TRY_NS;
 }
 
-static void extend(uint64_t since_ns, uint64_t *deadline_ns)
+void client_patience_excuse(const struct client *client, uint64_t since_ns, uint64_t *deadline_ns)
 {
     struct client_patience *patience = client_patience_now();
+    if (*deadline_ns == 0 || !waits_for_tier(client))
+        return;
     *deadline_ns += env_now_ns() - since_ns;
     if (patience && patience->until_ns != 0)
         patience->until_ns = MAX(patience->until_ns, *deadline_ns);
-}
-
-void client_patience_excuse(const struct client *client, uint64_t since_ns, uint64_t *deadline_ns)
-{
-    if (*deadline_ns != 0 && waits_for_tier(client))
-        extend(since_ns, deadline_ns);
-}
-
-bool client_patience_overslept(uint64_t since_ns, uint64_t *deadline_ns)
-{
-    if (*deadline_ns == 0 || env_now_ns() < MAX(*deadline_ns, since_ns) + STOPPED_NS)
-        return false;
-    extend(since_ns, deadline_ns);
-    return true;
 }
 
 int client_queue(const struct client *client, struct fiber_mutex *mutex)
@@ -153,7 +147,7 @@ int client_queue(const struct client *client, struct fiber_mutex *mutex)
     uint64_t deadline_ns = client_deadline_ns(client, began_ns);
     fiber_mutex_lock(mutex);
     client_patience_excuse(client, began_ns, &deadline_ns);
-    if (deadline_ns == 0 || env_now_ns() < deadline_ns)
+    if (!client_is_due(deadline_ns))
         return 0;
     client_note_in_vain();
     return -EIO;
@@ -165,17 +159,17 @@ static void mark_retry(const struct map_ask *ask)
         *ask->retry_flags |= ask->retry_flag;
 }
 
-/* map_ask, repeated if the process has slept through its deadline. Earlier attempts may have
+/* map_ask, repeated if the process was stopped at its deadline. Earlier attempts may have
  * arrived, so they go on counting. */
 static may_yield int ask_awake(struct client *client, struct map_ask *ask)
 {
     for (uint32_t attempts = 0;; attempts = ask->attempts) {
-        const uint64_t asked_ns = env_now_ns();
+        ask->deadline_ns = env_after_stop(ask->deadline_ns);
         if (attempts > 0)
             mark_retry(ask);
         const int result = map_ask(&client->asker, ask);
         ask->attempts += attempts;
-        if (result != -ERR_TIMED_OUT || !client_patience_overslept(asked_ns, &ask->deadline_ns))
+        if (result != -ERR_TIMED_OUT || client_is_due(ask->deadline_ns))
             return result;
     }
 }

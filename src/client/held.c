@@ -219,7 +219,7 @@ static may_yield int get_writer(struct client_inode *inode, bool alone)
     struct client_held *held = &inode->held;
     uint64_t end_ns = held_patience_end_ns(inode->client);
     while (!held_has_writer(inode, alone)) {
-        if (env_now_ns() >= end_ns)
+        if (client_is_due(end_ns))
             return -EIO;
         int result = client_inode_ask_writer(inode, alone, 0);
         if (result < 0)

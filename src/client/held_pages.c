@@ -184,7 +184,7 @@ int held_take_pages(struct client_file *file, uint64_t offset, uint64_t end)
             held->users++;
             return 0;
         }
-        if (env_now_ns() >= end_ns)
+        if (client_is_due(end_ns))
             return -EIO;
         int result = held_stores_unseen(inode) ? client_inode_ask_writer(inode, true, 0)
                                                : ask_for_pages(file);

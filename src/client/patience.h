@@ -19,12 +19,12 @@ void client_patience_end(struct client_patience *patience);
 /* From now on, the calls of this fiber wait so long. It is at work (client_work_begin). NULL: as
  * long as the client's options say. */
 void client_patience_use(struct client_patience *patience);
+/* Has the time of a wait for servers run out? 0 never does. A stop of this process does not end it
+ * (env/stop.h). */
+bool client_is_due(uint64_t deadline_ns);
 /* If calls have been waiting for the tier, the time since since_ns does not count: *deadline_ns and
  * this fiber's patience are extended by it. */
 void client_patience_excuse(const struct client *client, uint64_t since_ns, uint64_t *deadline_ns);
-/* A wait that began at since_ns, and was to end by the deadline, has ended. If it is far too late,
- * the process was stopped: both are extended in the same way, and the answer is true. */
-bool client_patience_overslept(uint64_t since_ns, uint64_t *deadline_ns);
 /* The calls that use it end soon, with -EIO or -ERR_CANCELED. One that has sent a change waits for
  * its outcome (dropped.c). */
 void client_patience_drop(struct client *client, struct client_patience *patience);

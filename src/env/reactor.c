@@ -20,6 +20,7 @@
  * Not here: fiber stacks (fiber.c), timers (timer.c), sleeping in the kernel (linux/), virtual time
  * (sim/). */
 #include "env/level.h"
+#include "env/stop.h"
 
 #include <string.h>
 #include "env/reactor_internal.h"
@@ -29,6 +30,7 @@ enum {
     TURN_CLOCK_RUNS = 8, /* the clock is read after so many */
 };
 #define TURN_NS_MAX (5 * NS_PER_MS)
+#define STOP_NS     NS_PER_S
 
 static thread_local struct reactor *current;
 
@@ -151,12 +153,24 @@ static void splice_back(struct list *head, struct list *from)
     list_init(from);
 }
 
+/* The reactor runs now, and should have run by due_ns. */
+static void note_awake(struct reactor *reactor, uint64_t now_ns, uint64_t due_ns)
+{
+    if (now_ns - MIN(now_ns, MAX(due_ns, reactor->awake_ns)) >= STOP_NS) {
+        reactor->stop_from_ns = reactor->awake_ns;
+        reactor->stop_to_ns = now_ns;
+    }
+    reactor->awake_ns = now_ns;
+}
+
 void reactor_turn(struct reactor *reactor)
 {
     assert(current == reactor && !reactor->running);
     splice_back(&reactor->run_queue, &reactor->next_queue);
+    const uint64_t now_ns = reactor->backend->now_ns(reactor);
+    note_awake(reactor, now_ns, reactor->timer_count ? reactor_next_deadline(reactor) : now_ns);
     if (reactor->timer_count)
-        timer_heap_fire(reactor, reactor->backend->now_ns(reactor));
+        timer_heap_fire(reactor, now_ns);
     run_fibers(reactor);
     run_hooks(reactor);
     assert(reactor->no_yield_depth == 0);
@@ -174,6 +188,15 @@ uint64_t env_now_ns(void)
 {
     struct reactor *reactor = reactor_self();
     return reactor->backend->now_ns(reactor);
+}
+
+uint64_t env_after_stop(uint64_t deadline_ns)
+{
+    struct reactor *reactor = reactor_self();
+    if (reactor->running) /* the stop may have come in this turn */
+        note_awake(reactor, env_now_ns(), 0);
+    const bool is_in = deadline_ns > reactor->stop_from_ns && deadline_ns <= reactor->stop_to_ns;
+    return is_in ? reactor->stop_to_ns + (deadline_ns - reactor->stop_from_ns) : deadline_ns;
 }
 
 uint64_t env_wall_ns(void)

@@ -46,8 +46,10 @@ struct reactor {
     void *asan_fake_stack; /* the scheduler's, while a fiber runs */
     const void *asan_bottom;
     size_t asan_bytes;
-    uint64_t load_ns;     /* when load_percent was measured, */
-    uint64_t load_cpu_ns; /* and cpu_ns then */
+    uint64_t awake_ns;                 /* when it was last seen to run */
+    uint64_t stop_from_ns, stop_to_ns; /* stop.h */
+    uint64_t load_ns;                  /* when load_percent was measured, */
+    uint64_t load_cpu_ns;              /* and cpu_ns then */
     uint32_t load_percent;
     uint64_t switches;                            /* fibers resumed, ever */
     uint64_t backlog_bytes, client_backlog_bytes; /* of all connections; of those with is_client */

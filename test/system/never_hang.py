@@ -473,6 +473,23 @@ def place_freed(mount, closing, storing):
     killer.join()
 
 
+def daemon_stopped(demo, mount):
+    """It is stopped for longer than io_timeout, while bytes wait behind changes of a delegated directory."""
+    path, servers, daemon = tempfile.mkdtemp(dir=mount.path), demo.pids(mount=False), cluster.child(mount.pid)
+    for i in range(30):
+        cluster.put(f"{path}/{i}", b"x")
+    with open(f"{path}/file", "wb", buffering=0) as file, concurrent.futures.ThreadPoolExecutor(1) as pool:
+        away(demo, "stopped")
+        done = pool.submit(lambda: (os.fchmod(file.fileno(), 0o600), file.write(b"y" * 9000), os.fsync(file.fileno())))
+        time.sleep(0.1)
+        os.kill(daemon, signal.SIGSTOP)
+        back(demo, servers, "stopped")
+        time.sleep(IO_TIMEOUT + 1.5)
+        os.kill(daemon, signal.SIGCONT)
+        done.result()
+    check(cluster.read(f"{path}/file") == b"y" * 9000, "a stop of the daemon loses nothing")
+
+
 def test():
     network(True)
     demo = Cluster(mount=False, size="1G")
@@ -480,6 +497,7 @@ def test():
     mounts = [Mount(demo, name) for name in ("used", "idle", "stopped", "open", "replaced", "dying")]
     mounts += [Mount(demo, "relaxed", "coherence=lazy:60,nodelegate"), Mount(demo, "freed")]
     try:
+        daemon_stopped(demo, mounts[0])
         for how in ("stopped", "cut off", "killed"):
             outage(demo, mounts[0], how)
         programs, crowds = start(mounts[5].path, CALLS), start(mounts[6].path, CROWDS)

@@ -52,6 +52,7 @@
 #include "base/mem.h"
 #include "base/plant.h"
 #include "env/small_file.h"
+#include "env/stop.h"
 #include "front/fuse/aside.h"
 #include "front/fuse/keep.h"
 #include "front/fuse/silence.h"
@@ -194,7 +195,8 @@ void fuse_patience_begin(struct fuse_request *request)
     const bool waits =
         fuse_row(request->head.opcode)->kind == FUSE_WAITS && from_ns >= front->resumed_ns;
     if (!waits && !options->hard)
-        request->patience.until_ns = MAX(from_ns + options->io_timeout_ns, least_end_ns(front));
+        request->patience.until_ns =
+            MAX(env_after_stop(from_ns + options->io_timeout_ns), least_end_ns(front));
     client_patience_use(&request->patience);
 }
 
@@ -222,7 +224,7 @@ void fuse_patience_end(struct fuse_request *request)
         fuse_row(request->head.opcode)->shows)
         forget_changed(request);
     const uint64_t until_ns = request->patience.until_ns;
-    const bool is_over = until_ns != 0 && env_now_ns() >= until_ns && is_cut_off(front);
+    const bool is_over = client_is_due(until_ns) && is_cut_off(front);
     if (!request->patience.in_vain && !is_over) /* not each wait of the client says so */
         return;
     if (may_be_of_move(request))
