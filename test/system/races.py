@@ -193,6 +193,20 @@ def slow_notifier(demo, other):
         check(said == wanted, f"the rename of {source} says {said}")
 
 
+def moved_again(demo, other):
+    """As above, again and again, with no late notifier. Each other rename fails in the kernel, so the mount never hears of it."""
+    os.makedirs(f"{demo.mnt}/again/dir")
+    os.mknod(f"{demo.mnt}/again/0")
+    fd = os.open(f"{other}/again", os.O_RDONLY)
+    for i in range(200):
+        os.stat(str(i), dir_fd=fd)
+        os.rename(f"{demo.mnt}/again/{i}", f"{demo.mnt}/again/{i + 1}")
+        source = f"{i + 1}/below" if i % 2 else str(i + 1)
+        said = outcome(lambda: os.rename(source, "dir", src_dir_fd=fd, dst_dir_fd=fd))
+        check(said == ("ENOTDIR" if i % 2 else "EISDIR"), f"the rename of {source} says {said}")
+    os.close(fd)
+
+
 def test():
     seed = int(sys.argv[2]) if sys.argv[2:] else random.getrandbits(32)
     random.seed(seed)
@@ -200,6 +214,7 @@ def test():
     with demo.second_mount() as other, concurrent.futures.ThreadPoolExecutor(2) as pool:
         both_remove(pool, [f"{mnt}/removed" for mnt in (demo.mnt, other)])
         slow_notifier(demo, other)
+        moved_again(demo, other)
         all_remove(demo, [demo.mnt, other])
         end = time.monotonic() + (float(sys.argv[1]) if sys.argv[1:] else 10)
         while time.monotonic() < end:

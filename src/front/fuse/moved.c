@@ -23,7 +23,8 @@
  * its new one. /proc/PID/syscall tells. Where it cannot be read, we have the kernel forget the old
  * name. If it does at once, it was no rename. If it does not, ESTALE does no harm, once. But the
  * kernel takes no notice of it if it had the new name before, and repeats the LOOKUP. It is still
- * at the same rename then if it has not forgotten the old name yet.
+ * at the same rename then if it has not forgotten the old name yet. So the notice has to land
+ * between the tries. Here, too, the thread is made to ask for the directory's attributes, and waits.
  *
  * A second ESTALE would go to the program. So a second try waits for the other mount, and if its
  * file has moved, the new name is said to be absent: the kernel then asks for the rename, and the
@@ -56,7 +57,7 @@
  * EEXIST: if /proc does not show it, or if the first rename for a while begins just then. If the
  * daemon dies in a second try that has begun at the new name, that may get ESTALE, too. A rename
  * may get ESTALE after its thread has looked at the file's old name. That takes a notifier that
- * stands still for two seconds, or one thread of it that is late by some milliseconds. */
+ * stands still for a second, or a late one while another thread takes those attributes first. */
 #include <string.h>
 #include <sys/stat.h>
 
@@ -260,10 +261,20 @@ static may_yield bool is_forgotten(struct fuse_front *front, struct fuse_try *tr
     bool forgotten = fuse_notice_await(notice, env_now_ns() + wait_ns);
     if (forgotten && try->notice == notice) {
         try->notice = NULL;
+        try->forgotten = true;
         fuse_notice_put(notice);
     }
     fuse_notice_put(notice);
     return forgotten;
+}
+
+/* No rename has found both names. The call may fail in the kernel, so nothing else may end its try.
+ * The thread's next rename would then be taken for a second try. */
+static void end_if_forgotten(const struct fuse_request *request)
+{
+    struct fuse_try *try = try_place(request);
+    if (try->thread == request->head.pid + 1 && try->forgotten)
+        end_try(try);
 }
 
 /* The thread gets the same answer as before to the same question. */
@@ -277,12 +288,9 @@ static may_yield int check_again(const struct fuse_request *request,
         return 0; /* what it looked up before was for a rename that has ended */
     if (try->hidden)
         return -ENOENT;
-    if (!try->notice)
-        return 0;
-    bool forgotten = is_forgotten(request->front, try, PROBE_NS); /* a mistake may be final here */
-    if (!forgotten)
+    if (try->notice && !is_forgotten(request->front, try, PROBE_NS)) /* a mistake may be final */
         return -ERR_CROSSED;
-    end_try(try);
+    end_if_forgotten(request);
     return 0;
 }
 
@@ -301,7 +309,21 @@ static may_yield int check_rename(struct fuse_request *request, const struct fus
     }
     note_try(request, &old, place);
     try->notice = fuse_forget_name(request->front, old.dir, old.name, 0);
-    return is_forgotten(request->front, try, FORGET_NS) ? 0 : -ERR_CROSSED;
+    if (is_forgotten(request->front, try, FORGET_NS)) {
+        end_if_forgotten(request);
+        return 0;
+    }
+    fuse_forget_attr(request, request->head.nodeid); /* for await_between_tries */
+    return -ERR_CROSSED;
+}
+
+/* The second try checks its right to the directory before it takes the lock again. */
+static may_yield void await_between_tries(const struct fuse_request *request)
+{
+    struct fuse_try *try = try_place(request);
+    if (request->head.opcode == FUSE_GETATTR && request->head.pid != 0 &&
+        is_trying(request, CHANGING_NS) && try->notice)
+        (void)is_forgotten(request->front, try, TRY_NS); /* else check_again waits once more */
 }
 
 /* Has an earlier daemon come so far with this request that it has waited for a notice? */
@@ -439,6 +461,7 @@ void fuse_moved_sees(const struct fuse_request *request)
     const uint32_t opcode = request->head.opcode;
     struct fuse_try *try = try_place(request);
     give_way(request);
+    await_between_tries(request);
     note_changer(request);
     if (opcode == FUSE_LOOKUP && own_found(request)->thread == request->head.pid)
         own_found(request)->node = 0;
