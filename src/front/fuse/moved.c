@@ -24,7 +24,7 @@
  * name. If it does at once, it was no rename. If it does not, ESTALE does no harm, once. But the
  * kernel takes no notice of it if it had the new name before, and repeats the LOOKUP. It is still
  * at the same rename then if it has not forgotten the old name yet. So the notice has to land
- * between the tries. Here, too, the thread is made to ask for the directory's attributes, and waits.
+ * between the tries. Here, too, the thread has to ask for the directory's attributes, and waits.
  *
  * A second ESTALE would go to the program. So a second try waits for the other mount, and if its
  * file has moved, the new name is said to be absent: the kernel then asks for the rename, and the
