@@ -603,8 +603,9 @@ void kept_inherit(struct client_kept *kept)
     kept->df = (struct kept_df){0};
     for (uint32_t i = 0; kept->mtime_any && i < KEPT_MTIMES; i++)
         kept->mtimes[i].at_ns = 0;
-    memset(kept->dirty, 0, sizeof kept->dirty); /* any program's fsync would tell of their loss */
-    kept->steps.told_count = 0;                 /* another kernel, and perhaps another clock */
+    /* The programs that made these changes are gone. A stranger's fsync must not fail for them. */
+    memset(kept->dirty, 0, sizeof kept->dirty);
+    kept->steps.told_count = 0; /* another kernel, and perhaps another clock */
 }
 
 void client_kept_begin(struct client *client)

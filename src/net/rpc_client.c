@@ -187,8 +187,9 @@ void rpc_peer_change(struct rpc_peer *peer, struct conn *conn)
 }
 
 /* A process that was stopped, or waited long for a processor, finds its timers due before it reads
- * the answers that came meanwhile. They count. Its next calls are overdue from the start, and get
- * the same moment. A silent peer's do not: callers in a queue would take it one after the other. */
+ * the answers that came meanwhile. They count. A call that is sent after its deadline gets
+ * CATCH_UP_NS, too, unless the peer is silent. Else these times would add up for callers who wait
+ * for each other. */
 static void deadline_passed(struct timer *timer)
 {
     struct rpc_async *async = container_of(timer, struct rpc_async, timer);
