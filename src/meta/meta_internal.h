@@ -159,7 +159,7 @@ struct meta_group {
 
     struct delegations delegations;
     struct list recalls;          /* of leases, under way (recall.c) */
-    struct list rivals;           /* changes that wait for leases (op.c), */
+    struct list rivals;           /* changes that wait for leases (rival.c), */
     struct waitq rival_gone;      /* and one has ended */
     struct list notings;          /* reads that wait for their time of access (accessed.c), */
     struct waitq noted;           /* and one has it */

@@ -20,6 +20,7 @@
 #include "meta/recall.h"
 #include "meta/range_row.h"
 #include "meta/replay.h"
+#include "meta/rival.h"
 #include "meta/shard.h"
 #include "meta/snapshot.h"
 #include "meta/stranger.h"
@@ -28,32 +29,6 @@
 #include "meta/writer.h"
 
 enum { RETRY_PAUSE_MIN_US = 200, RETRY_PAUSE_MAX_US = 50000 };
-#define RIVAL_NS (500 * NS_PER_MS)
-
-/* A request that has leases recalled. Who wants to keep pages of the inode waits for the end of
- * such a change, or the two could go on like that: one registers pages, the other one has them
- * recalled. Who wants another turn waits for all of them (L8 in writer.c). */
-struct rival {
-    struct list link; /* in mg->rivals, the oldest first */
-    uint64_t ino;
-    uint64_t session;
-    bool looks;   /* it only reads the row, and so takes no turn */
-    bool changes; /* it is a change, and has been through a recall */
-};
-
-static void rival_waits(struct meta_group *mg, struct rival *rival)
-{
-    if (list_empty(&rival->link) && !mg->dead)
-        list_push_back(&mg->rivals, &rival->link);
-}
-
-static void rival_ends(struct meta_group *mg, struct rival *rival)
-{
-    if (list_empty(&rival->link))
-        return;
-    list_remove(&rival->link);
-    waitq_wake_all(&mg->rival_gone);
-}
 
 /* ---- decoding ----------------------------------------------------------------------------- */
 
@@ -557,41 +532,6 @@ static may_yield int attempt(struct meta_op *op, const struct meta_verb *verb, s
     return recalled < 0 ? recalled : result;
 }
 
-static bool has_rival(const struct meta_op *op)
-{
-    const struct rival *rival;
-    list_for_each (rival, &op->mg->rivals, link) {
-        if (rival->changes && rival->ino == op->req->ino && rival->session != op->req->session)
-            return true;
-    }
-    return false;
-}
-
-bool op_is_overtaking(const struct meta_op *op)
-{
-    const struct rival *rival, *next = NULL;
-    list_for_each (rival, &op->mg->rivals, link) {
-        if (rival->ino == op->req->ino && (!next || (rival->looks && !next->looks)))
-            next = rival;
-    }
-    return next && next->session != op->req->session;
-}
-
-void op_await_rivals(struct meta_op *op)
-{
-    uint64_t until_ns = env_now_ns() + RIVAL_NS;
-    while (!op->mg->dead && has_rival(op) && env_now_ns() < until_ns)
-        (void)waitq_wait(&op->mg->rival_gone, until_ns);
-}
-
-/* L8 in writer.c. A pause would leave the lease unused when the request's turn has come. */
-static may_yield void await_turn(struct meta_op *op)
-{
-    const uint64_t until_ns = env_now_ns() + RETRY_PAUSE_MAX_US * NS_PER_US;
-    while (!op->mg->dead && op_is_overtaking(op) && waitq_wait(&op->mg->rival_gone, until_ns) == 0)
-        continue;
-}
-
 /* Run the verb until it is not aborted. The pauses grow, so that rivals do not collide again. */
 static may_yield int change_on(struct meta_op *op, const struct meta_verb *verb,
                                struct rival *rival)
@@ -615,7 +555,7 @@ static may_yield int change_on(struct meta_op *op, const struct meta_verb *verb,
         if (env_now_ns() >= op->deadline_ns)
             return -ERR_BUSY;
         if (op->is_early)
-            await_turn(op);
+            rival_await_turn(op, env_now_ns() + RETRY_PAUSE_MAX_US * NS_PER_US);
         if (result == -ERR_LEASED || op->is_early)
             continue; /* nobody uses it any more */
         fiber_sleep((pause_us / 2 + random_below(&op->mg->random, pause_us)) * NS_PER_US);
