@@ -14,6 +14,7 @@ X(STORE_UNREAD_IS_TORN, "store-damage", 1, "data that cannot be read end the jou
 X(STORE_REPLAY_SHORT, "store-damage", 1, "a read error ends the replay, and the store opens")
 X(STORE_JOURNAL_FIRST, "store-extent", 2, "records are written before the data they refer to")
 X(STORE_ALONE_BLIND, "store-journal", 1, "an entry counts as durable though its data is not")
+X(STORE_FILL_OVERTAKEN, "store-fill", 1, "data are written while zeroes for them are on the way")
 X(STORE_RELOG_SKIPPED, "store-extent", 1, "a checkpoint forgets prepared records")
 X(STORE_SUPER_ONE_SLOT, "store-damage", 1, "all superblocks go to the same slot")
 X(STORE_LIVE_UNCOUNTED, "store-extent", 2, "blocks that are let go stay counted as in use")

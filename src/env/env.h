@@ -97,9 +97,8 @@ void timer_init(struct timer *timer, void (*fn)(struct timer *timer));
 void timer_arm(struct timer *timer, uint64_t deadline_ns); /* re-arms if armed */
 void timer_cancel(struct timer *timer);                    /* fine if not armed */
 
-/* Run fn once, at the end of the current reactor turn: after all fibers that are runnable now, and
- * before the reactor submits its I/O and sleeps. This is the place to write what a turn gathered.
- * Scheduling a scheduled hook again does nothing. fn must not yield. */
+/* Run fn once at the end of this turn, to write what it gathered: after all runnable fibers, before
+ * I/O is submitted. Scheduling a scheduled hook again does nothing. fn must not yield. */
 struct turn_hook {
     struct list link;
     void (*fn)(struct turn_hook *hook);
@@ -118,6 +117,7 @@ struct disk_info {
     char kind[16]; /* "file", "block", "sim" */
     char path[240];
     bool read_only;
+    bool sparse;               /* a file: the first write of a block costs more than later ones */
     bool encrypted;            /* see disk_cipher.h */
     uint32_t block_bytes;      /* the device's own: what it can address */
     uint32_t atomic_bytes;     /* an aligned write of so much happens whole or not; 0: unknown */

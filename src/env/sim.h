@@ -20,6 +20,7 @@
 struct sim;
 struct sim_node;
 
+/* If seed % 3 is 2, its disks without zones call themselves sparse (struct disk_info). */
 struct sim *sim_new(uint64_t seed);
 void sim_free(struct sim *sim);
 /* Virtual time since sim_new, which starts at 1 s. The nodes' clocks may differ (skew). */

@@ -169,6 +169,7 @@ static may_yield bool discard_one(struct store *store)
         (void)!disk_discard(store->disk, i * bytes, bytes);
         segment_lend(store, i, false);
         segment->dirty = false;
+        segment->filled = 0;
         waitq_wake_all(&store->space);
         return true;
     }

@@ -124,6 +124,17 @@ static void advance_done(struct extents *extents)
     }
 }
 
+static void release_held(struct store *store)
+{
+    struct extent_write *write;
+    store->extents.filling = NULL;
+    list_for_each (write, &store->extents.writes, link) {
+        if (write->held)
+            disk_submit(store->disk, &write->io);
+        write->held = false;
+    }
+}
+
 static void write_done(struct disk_io *io)
 {
     struct extent_write *write = container_of(io, struct extent_write, io);
@@ -137,6 +148,8 @@ static void write_done(struct disk_io *io)
     write->done = true;
     if (io->result < 0)
         store_fence(store, "data write", io->result);
+    if (write == extents->filling)
+        release_held(store);
     advance_done(extents);
     store->segments[index].users--;
     segment_consider(store, index);
@@ -145,18 +158,30 @@ static void write_done(struct disk_io *io)
     journal_kick(store);
 }
 
-static void submit(struct store *store, struct extent_write *write, uint8_t *data)
+/* room_blocks: how much of the memory at data is ours. */
+static void submit(struct store *store, struct extent_write *write, uint8_t *data,
+                   uint32_t room_blocks)
 {
+    struct extents *extents = &store->extents;
+    uint32_t blocks = write->blocks;
     assert(!write->submitted && write->blocks > 0);
+    if (write->stream == STREAM_USER) {
+        write->held = extents->filling && !PLANT(STORE_FILL_OVERTAKEN);
+        blocks = fill_write(store, &extents->fill, write->block, data, blocks,
+                            extents->filling ? blocks : room_blocks);
+    }
+    if (blocks > write->blocks)
+        extents->filling = write;
     write->submitted = true;
     write->io.op = DISK_WRITE;
     write->io.stream = write->stream == STREAM_COLD ? DISK_COLD : DISK_HOT;
     write->io.offset = write->block * STORE_BLOCK_BYTES;
     write->io.data = data;
-    write->io.bytes = write->blocks * STORE_BLOCK_BYTES;
+    write->io.bytes = blocks * STORE_BLOCK_BYTES;
     write->io.done = write_done;
-    store->health.data_bytes += write->io.bytes;
-    disk_submit(store->disk, &write->io);
+    store->health.data_bytes += (uint64_t)write->blocks * STORE_BLOCK_BYTES;
+    if (!write->held)
+        disk_submit(store->disk, &write->io);
 }
 
 static void push_stream(struct store *store, enum extent_stream stream)
@@ -165,7 +190,7 @@ static void push_stream(struct store *store, enum extent_stream stream)
     if (!write)
         return;
     store->extents.staged[stream] = NULL;
-    submit(store, write, write->buf->data);
+    submit(store, write, write->buf->data, STAGE_BYTES / STORE_BLOCK_BYTES);
 }
 
 void extents_push(struct store *store)
@@ -267,7 +292,7 @@ int extents_write(struct store *store, enum extent_stream stream, enum segment_u
         push_stream(store, stream);
         write = write_new(store, stream, block, buf_get(data.buf));
         write->blocks = blocks;
-        submit(store, write, data.buf->data + data.offset);
+        submit(store, write, data.buf->data + data.offset, blocks);
     } else {
         write = stage(store, stream, block, from, bytes);
     }

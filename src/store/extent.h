@@ -18,7 +18,8 @@ struct extent_write {
     uint64_t seq;
     uint64_t block;
     uint32_t blocks;
-    bool submitted;
+    bool submitted; /* io is ready; the device has it unless it is held */
+    bool held;      /* behind extents.filling */
     bool done;
 };
 
@@ -40,6 +41,8 @@ struct extents {
     uint64_t in_flight; /* bytes staged or in flight */
     struct extent_write *staged[STREAM_COUNT];
     uint32_t segment[STREAM_COUNT]; /* open data segments */
+    struct fill fill;               /* of STREAM_USER */
+    struct extent_write *filling;   /* in flight with zeroes, which later writes wait for (F2) */
     struct htable fresh;
     struct list fresh_by_age;
     struct list spare_writes; /* for the next ones: no malloc while data flow */

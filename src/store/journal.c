@@ -348,18 +348,20 @@ static void submit(struct store *store, struct journal_buf *buf)
         memcpy(buf->bytes, &segment, sizeof segment);
         journal->header_due = false;
     }
+    const uint32_t filled = fill_write(store, &journal->fill, at, buf->bytes + STORE_BLOCK_BYTES,
+                                       blocks, journal->entry_bytes_max / STORE_BLOCK_BYTES);
     journal->write_io = (struct disk_io){.op = DISK_WRITE,
                                          .stream = DISK_JOURNAL,
                                          .offset = (at - head) * STORE_BLOCK_BYTES,
                                          .data = buf->bytes + (1 - head) * STORE_BLOCK_BYTES,
-                                         .bytes = (blocks + head) * STORE_BLOCK_BYTES,
+                                         .bytes = (filled + head) * STORE_BLOCK_BYTES,
                                          .durable = durable_alone(store, buf),
                                          .done = write_done};
     store->health.flushes += journal->write_io.durable;
     journal->block += blocks;
     /* The space on the device: small entries are rounded up to a block. */
     journal->bytes_since_checkpoint += (uint64_t)blocks * STORE_BLOCK_BYTES - buf->used;
-    store->health.journal_bytes += journal->write_io.bytes;
+    store->health.journal_bytes += (uint64_t)(blocks + head) * STORE_BLOCK_BYTES;
     disk_submit(store->disk, &journal->write_io);
 }
 

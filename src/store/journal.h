@@ -47,7 +47,8 @@ struct journal {
     uint64_t sequence; /* of segment */
     uint32_t block;    /* inside segment */
     uint32_t prev_crc;
-    bool header_due;               /* segment's first block is not written yet */
+    bool header_due; /* segment's first block is not written yet */
+    struct fill fill;
     struct journal_segment *chain; /* oldest first, without next_segment */
     uint32_t chain_count;
     uint32_t chain_room;

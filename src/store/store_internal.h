@@ -45,6 +45,7 @@ struct segment {
     uint32_t fresh;    /* blocks written but in no record yet */
     uint32_t users;    /* reads and writes in flight */
     uint32_t frontier; /* DATA, NODE: first unused block (NODE: of each half) */
+    uint32_t filled;   /* JOURNAL, DATA: blocks from its start that a file surely has (fill.c) */
     uint64_t dead_lsn; /* last record that let go of blocks here */
     uint64_t sealed_ns;
 };
@@ -178,6 +179,8 @@ must_check int node_space(struct store *store, uint32_t bytes, struct disk_point
 /* ---- the store ----------------------------------------------------------------------------- */
 
 #include "store/cleaner.h"
+#include "store/fill.h"
+
 #include "store/extent.h"
 #include "store/journal.h"
 

@@ -369,6 +369,7 @@ void machine_restart(struct machine *machine, uint64_t seed)
     machine->reactor.heap = mem_heap_new(true);
     machine->now_ns = NS_PER_S;
     random_init(&machine->random, seed);
+    machine->disk.info.sparse = !machine->zone_pages && seed % 3 == 2;
     if (machine->zone_pages)
         open_zones(machine);
 }

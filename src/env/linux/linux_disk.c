@@ -127,6 +127,7 @@ static int size_up(struct linux_disk *disk, uint64_t size_bytes, uint32_t flags)
     /* Only files: the node of a device lies in memory too, what is written through it does not. */
     struct statfs where;
     disk->in_memory = fstatfs(disk->fd, &where) == 0 && where.f_type == TMPFS_MAGIC;
+    info->sparse = !disk->in_memory;
     info->size_bytes = (uint64_t)stat.st_size;
     if (info->size_bytes == 0 && (flags & DISK_CREATE)) {
         /* Its name and size must be there after a power loss, as the data will. */

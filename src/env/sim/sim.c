@@ -393,6 +393,7 @@ struct sim *sim_new(uint64_t seed)
 {
     struct sim *sim = sim_alloc(sizeof *sim);
     random_init(&sim->random, seed);
+    sim->sparse_disks = seed % 3 == 2;
     sim->now_ns = time_first_ns;
     sim->net = (struct sim_net_config){.delay_min_ns = 20 * NS_PER_US,
                                        .delay_max_ns = 80 * NS_PER_US,

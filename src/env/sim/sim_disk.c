@@ -439,6 +439,7 @@ int sim_disk_open(struct reactor *reactor, const char *path, uint64_t size_bytes
     memcpy(handle->base.info.kind, "sim", 4);
     memcpy(handle->base.info.path, disk->path, sizeof disk->path);
     handle->base.info.block_bytes = DISK_BLOCK_BYTES;
+    handle->base.info.sparse = node->sim->sparse_disks && disk->zone_bytes == 0;
     handle->disk = disk;
     if (disk->zone_bytes)
         open_zones(&handle->base, disk);

@@ -94,6 +94,7 @@ struct sim {
     uint64_t now_ns;
     uint64_t sequence;
     uint64_t trace;
+    bool sparse_disks; /* see sim_new */
     struct random random;
     struct sim_event **events; /* binary heap, [0] unused */
     uint32_t event_count;
