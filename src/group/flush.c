@@ -1,7 +1,19 @@
 /* SPDX-License-Identifier: MIT */
 /* fsync: everything acknowledged is on the media of every in-sync member (I9 of the design's
  * durability contract). Concurrent callers share a round: the next round covers all callers that
- * wait for the mutex while a round runs. */
+ * wait for the mutex while a round runs.
+ *
+ * A round covers committed records. An *early* round does not wait for that. Its request follows
+ * the records to the members, so their disks work while acknowledgements and answers travel.
+ *
+ *     usual   PREPARE -> ack -> answer -> SYNC -> GROUP_FLUSH -> disks -> answer
+ *     early   PREPARE, GROUP_FLUSH -> disks -> answer
+ *                    `-> ack -> answer -> SYNC -^
+ *
+ * FL1. An early round begins only if all members are in sync. One that joins might be taken in
+ *      between the round and the commit, with a flush that lacks the records (reach in join.c).
+ * FL2. It counts only if its records are committed in its epoch. Otherwise nothing has happened.
+ * FL3. Nobody waits for it beyond its epoch: it may have asked a member that has gone silent. */
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/plant.h"
@@ -69,6 +81,50 @@ static bool reigns(const struct group *group, uint32_t reign)
     return group_is_primary(group) && group->reign == reign;
 }
 
+/* Have all members been sent the whole log? FL1. */
+static bool all_follow(const struct group *group)
+{
+    for (uint32_t i = 0; i < group->member_count; i++) {
+        const struct member *member = &group->members[i];
+        if (member->state != MAP_MEMBER_IN_SYNC || member->sent_seq < group_last(group))
+            return false;
+    }
+    return true;
+}
+
+static may_yield void early_fiber(void *arg)
+{
+    struct group *group = arg;
+    const uint32_t reign = group->reign, epoch = group->early_epoch;
+    const uint64_t covers = group_last(group);
+    group_send_now(group);
+    if (group->role == ROLE_PRIMARY && group->epoch == epoch && all_follow(group)) {
+        const int result = flush_once(group, covers, 0);
+        if (result == 0 && reigns(group, reign) && group->epoch == epoch &&
+            group->commit_seq >= covers) /* FL2 */
+            group->durable_seq = MAX(group->durable_seq, covers);
+    }
+    group->early_epoch = 0;
+    waitq_wake_all(&group->state_waitq);
+}
+
+void group_flush_early(struct group *group)
+{
+    /* While a round runs, the next one gathers more by waiting. */
+    if (group->early_epoch != 0 || group->flush_mutex.owner ||
+        group->durable_seq >= group_last(group))
+        return;
+    group->early_epoch = group->epoch;
+    fiber_spawn("group-flush", early_fiber, group);
+}
+
+static may_yield void await_early(struct group *group, uint32_t reign)
+{
+    while (group->early_epoch != 0 && reigns(group, reign) &&
+           (group->epoch == group->early_epoch || PLANT(GROUP_EARLY_OUTLASTS))) /* FL3 */
+        (void)waitq_wait(&group->state_waitq, 0);
+}
+
 int group_flush(struct group *group)
 {
     uint64_t seq = group_last(group);
@@ -77,6 +133,7 @@ int group_flush(struct group *group)
     if (result < 0)
         return result;
     fiber_mutex_lock(&group->flush_mutex);
+    await_early(group, reign);
     while (reigns(group, reign) && group->durable_seq < seq) {
         uint64_t covers = group->commit_seq;
         uint32_t epoch = group->epoch;

@@ -202,6 +202,8 @@ may_yield must_check int group_wait_space(struct group *group, bool data);
 may_yield must_check int group_wait(struct group *group, uint64_t seq);
 /* Make everything appended so far durable on all in-sync members (fsync). */
 may_yield must_check int group_flush(struct group *group);
+/* A group_flush is about to follow what was just appended: begin its work now. Only advice. */
+void group_flush_early(struct group *group);
 /* The position of the last record in the log. No acknowledged change lies behind it. */
 struct log_position group_end(const struct group *group);
 

@@ -108,6 +108,7 @@ struct group {
     uint64_t apply_limit; /* scanning: records above wait for their chunk */
     uint64_t written_seq; /* lone member: records handed to the device */
     uint64_t durable_seq; /* on all in-sync members' media, as far as known */
+    uint32_t early_epoch; /* in which the early round of flush.c has begun; 0: none runs */
     uint64_t last_lsn;
     uint64_t window_bytes;
     struct group_log log;
@@ -206,6 +207,7 @@ void group_log_cut(struct group *group, uint64_t seq);
 
 /* replicate.c: primary to members */
 void group_send_soon(struct group *group);
+void group_send_now(struct group *group);
 /* Send a PREPARE only to get its answer. */
 void member_ask(struct member *member);
 /* Ask the map to remove the member. group_leave_out also waits for the map's answer. */

@@ -201,6 +201,8 @@ static void write_one(struct host *host, struct group *group)
     due->tried = number;
     int result = key % 2 ? append_data(host, group, key, number, &seq)
                          : append_row(group, key, number, &seq);
+    if (result == 0 && number % 8 == 0)
+        group_flush_early(group); /* later flushes rely on it */
     if (result == 0)
         result = group_wait(group, seq);
     if (result < 0)

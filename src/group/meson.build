@@ -10,6 +10,8 @@ test('group', executable('group_test', files('group_test.c'),
   timeout: 120)
 test('group-order', executable('order_test', files('order_test.c', 'group_fixture_room.c'), include_directories: inc,
   link_with: test_libs, dependencies: [scenes, cmocka, isal]), suite: 'unit')
+test('group-flush', executable('group_flush_test', files('flush_test.c'),
+  include_directories: inc, link_whole: group_fixture, link_with: test_libs, dependencies: [scenes, cmocka, isal]), suite: 'unit')
 test('group-member', executable('group_member_test', files('member_test.c'),
   include_directories: inc, link_whole: group_fixture, link_with: test_libs, dependencies: [scenes, cmocka, isal]), suite: 'unit')
 test('group-install', executable('group_install_test', files('install_test.c'),

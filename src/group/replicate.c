@@ -309,9 +309,14 @@ static void send_all(struct group *group, bool push_commit)
     group_commit_advance(group); /* a lone primary has nobody to wait for */
 }
 
+void group_send_now(struct group *group)
+{
+    send_all(group, false);
+}
+
 static void send_turn(struct turn_hook *hook)
 {
-    send_all(container_of(hook, struct group, send_hook), false);
+    group_send_now(container_of(hook, struct group, send_hook));
 }
 
 static void send_timer(struct timer *timer)
