@@ -350,12 +350,13 @@ void behind_hurry(struct client_inode *inode)
     waitq_wake_all(&inode->behind.kick);
 }
 
-int behind_settle(struct client_inode *inode)
+/* Until all writes so far are settled, or are among those that count has. */
+static may_yield int await_count(struct client_inode *inode, const uint64_t *count)
 {
     struct client_behind *behind = &inode->behind;
     uint64_t taken = behind->taken;
     uint64_t end_ns = client_deadline_ns(inode->client, env_now_ns());
-    while (behind->settled < taken) {
+    while (MAX(behind->settled, *count) < taken) {
         if (client_patience_over(end_ns))
             return -EIO;
         behind_hurry(inode);
@@ -364,6 +365,16 @@ int behind_settle(struct client_inode *inode)
         client_patience_excuse(inode->client, now_ns, &end_ns);
     }
     return 0;
+}
+
+int behind_settle(struct client_inode *inode)
+{
+    return await_count(inode, &inode->behind.settled);
+}
+
+int behind_await_bytes(struct client_inode *inode)
+{
+    return await_count(inode, &inode->behind.placed);
 }
 
 int behind_stop(struct client_inode *inode)

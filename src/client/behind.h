@@ -50,7 +50,9 @@ struct client_behind {
     uint64_t since_ns;      /* when the first of runs came */
     uint64_t wished_ns;     /* until when servers would like pieces compressed */
     uint64_t taken;         /* writes, ever, */
-    uint64_t settled;       /* and those of them that are sent, or lost */
+    uint64_t placed;        /* those of them whose bytes are sent, but perhaps not their size, */
+    uint64_t settled;       /* and those that are sent, or lost */
+    uint32_t syncs;         /* fsyncs that wait for that */
     uint32_t stops;         /* nothing is taken meanwhile */
     uint64_t change;        /* the inode's when we had the write lease alone last */
     struct file_time mtime; /* its times then, */
@@ -92,6 +94,8 @@ may_yield must_check bool behind_take_once(struct client_inode *inode, uint64_t 
 /* Until all that was taken before is on the servers, or lost. -EIO: not before the caller's
  * patience has ended. */
 may_yield must_check int behind_settle(struct client_inode *inode);
+/* The same, but the new size may still be on its way. After a fence the bytes may be sent again. */
+may_yield must_check int behind_await_bytes(struct client_inode *inode);
 /* From behind_stop to behind_go nothing is taken. behind_stop settles; behind_go follows in any
  * case. */
 may_yield must_check int behind_stop(struct client_inode *inode);

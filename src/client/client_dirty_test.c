@@ -365,6 +365,64 @@ static void sync_of_all_covers_each_inode(void **state)
     fake_play(21, all_body);
 }
 
+/* ---- bytes that were kept back --------------------------------------------------------------- */
+
+static const uint8_t record[8192];
+
+/* A file in objects, of which nothing is dirty. The client keeps one more record back. */
+static struct client_file *keep_record(void)
+{
+    fake.free_bytes = 1ull << 40;
+    struct client_file *file = create(fake_client(&options), "log");
+    for (uint32_t i = 0; i < 2; i++)
+        CHECK(write_at(file, 0, record, sizeof record) == 0 && client_fsync(file) == 0);
+    memset(fake.calls, 0, sizeof fake.calls);
+    fake.syncs_announced = 0;
+    CHECK(write_at(file, sizeof record, record, sizeof record) == 0);
+    CHECK(fake.calls[RPC_OBJ_WRITE] == 0);
+    return file;
+}
+
+static void overlap_body(void)
+{
+    struct client_file *file = keep_record();
+    struct syncer syncer = {.file = file};
+    fake.faults[RPC_GROW] = dark;
+    fiber_spawn("sync", sync_fiber, &syncer);
+    fiber_sleep(100 * NS_PER_MS); /* before the client asks for flushes by itself */
+    CHECK(fake.calls[RPC_OBJ_SYNC] == 1 && fake.calls[RPC_SYNC] == 0 && !syncer.ended);
+    fake.faults[RPC_GROW].count = 0;
+    while (!syncer.ended)
+        fiber_sleep(NS_PER_MS);
+    CHECK(syncer.result == 0 && fake.calls[RPC_SYNC] == 1 && fake.syncs_announced == 1);
+    CHECK(file->inode->dirty_count == 0);
+
+    CHECK(write_at(file, 2 * sizeof record, record, sizeof record) == 0);
+    CHECK(client_release(file) == 0);
+    fiber_sleep(SETTLED_NS);
+    CHECK(fake.syncs_announced == 1); /* nobody has waited for that size */
+}
+
+static void data_are_flushed_beside_the_size(void **state)
+{
+    fake_play(21, overlap_body);
+}
+
+static void again_body(void)
+{
+    struct client_file *file = keep_record();
+    fake.faults[RPC_GROW] = (struct fake_fault){.count = 1, .error = -ERR_TRUNCATED};
+    CHECK(client_fsync(file) == 0);
+    CHECK(fake.calls[RPC_OBJ_WRITE] == 2 && fake.calls[RPC_OBJ_SYNC] == 2);
+    CHECK(file->inode->dirty_count == 0);
+    CHECK(client_release(file) == 0);
+}
+
+static void bytes_that_are_sent_again_are_flushed_again(void **state)
+{
+    fake_play(21, again_body);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -380,6 +438,8 @@ int main(void)
         cmocka_unit_test(fsyncs_beside_each_other_all_wait),
         cmocka_unit_test(failed_fsync_has_told),
         cmocka_unit_test(sync_of_all_covers_each_inode),
+        cmocka_unit_test(data_are_flushed_beside_the_size),
+        cmocka_unit_test(bytes_that_are_sent_again_are_flushed_again),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

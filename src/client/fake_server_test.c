@@ -313,6 +313,7 @@ static int set_size(const struct question *q, struct wire_attr *attr)
         memset(fake.data[attr->ino] + q->req->size, 0, attr->size - q->req->size);
     uint32_t flags = q->type == RPC_GROW ? q->req->flags : 0;
     fake.writer_flags = flags & META_WRITER ? flags : fake.writer_flags;
+    fake.syncs_announced += (flags & META_SYNC_FOLLOWS) != 0;
     if (flags & META_WRITER)
         attr->flags |= ATTR_WRITER;
     if (flags & META_WRITER_ENDS)

@@ -202,6 +202,16 @@ static void show_cap(struct client *client, struct meta_call *meta)
         meta->req.cap = !writes && inode->reads.mac ? inode->reads : inode->writes;
 }
 
+/* Servers may begin to flush with the change that an fsync waits for (group/flush.c). */
+static void announce_sync(struct client *client, struct meta_call *meta)
+{
+    if (meta->type != RPC_GROW && meta->type != RPC_INLINE_WRITE)
+        return;
+    const struct client_inode *inode = client_inode_find(client, meta->own_ino);
+    if (inode && inode->behind.syncs > 0)
+        meta->req.flags |= META_SYNC_FOLLOWS;
+}
+
 /* An OPEN registers a file, and may simply be repeated. */
 static may_yield int call_shard(struct client *client, struct meta_call *meta)
 {
@@ -260,6 +270,7 @@ static may_yield int call_servers(struct client *client, struct meta_call *meta,
         if (!slot)
             return -EIO;
     }
+    announce_sync(client, meta);
     meta->call = (struct map_ask){
         .type = meta->type,
         .route = MAP_ROUTE_INO,

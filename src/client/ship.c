@@ -138,6 +138,10 @@ static may_yield int send_batch(struct batch *batch)
     const bool grows = batch->end > inode->attr.size;
     if (result == 0)
         result = gather_each(batch->count - batch->sent, width, send_run, batch);
+    if (result == 0 && !inode->behind.left) { /* an fsync can have them flushed meanwhile */
+        inode->behind.placed = batch->taken;
+        waitq_wake_all(&inode->behind.done);
+    }
     if (result == 0 && (grows || batch->end > inode->attr.size))
         result = client_inode_tell(inode, batch->end, &batch->held, holes_in(batch));
     if (result == -ERR_NO_SPACE || result == -EDQUOT || result == -ERR_NOT_APPLIER)

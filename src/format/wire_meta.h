@@ -125,6 +125,7 @@ enum wire_meta_flags {
     META_WANT_ATTR = 64,  /* READDIR: entries with attributes where at hand */
     META_GAP = 64,       /* GROW: the caller is about to write behind the end, and to leave a gap */
     META_ACCESSES = 128, /* OPEN, READDIR, READLINK: a read would count. RELEASE: one waits */
+    META_SYNC_FOLLOWS = 128, /* GROW, INLINE_WRITE: an fsync waits for this. Only advice. */
     META_XATTR_CREATE = 128,
     META_XATTR_REPLACE = 256,
     META_UNSURE = 256, /* GROW: a write got no answer. Its bytes may lie behind the end. */

@@ -606,6 +606,9 @@ static may_yield int change_once(struct meta_op *op, const struct meta_verb *ver
         result = change(op, verb);
     if (result == 0 && op->cut.end != 0)
         result = strays_cut_left(op);
+    if (result == 0 && (op->req->flags & META_SYNC_FOLLOWS) &&
+        (verb->type == RPC_GROW || verb->type == RPC_INLINE_WRITE))
+        group_flush_early(op->mg->group);
     int waited = await_change(op); /* M4: failures, too */
     meta_replay_end(replay);
     if (waited < 0 && result == 0)
