@@ -235,6 +235,7 @@ X(CLIENT_CLOSED_LOSS_UNTOLD, "client-behind", 1, "fsync does not tell what a clo
 X(CLIENT_CUT_IS_LOSS, "cut", 2, "what servers had flushed when they started anew is taken for lost")
 X(CLIENT_FSYNC_PARTIAL, "client", 1, "fsync does not ask the data groups")
 X(CLIENT_FSYNC_HASTY, "client-dirty", 1, "fsync does not cover bytes that are sent a second time")
+X(CLIENT_SYNCFS_UNSENT, "client-dirty", 1, "syncfs leaves bytes in the client")
 X(CLIENT_RECALL_LATE, "lease", 8, "an answer grants a lease though a recall has overtaken it")
 X(CLIENT_INLINE_STALE, "client", 1, "cached bytes of a small file survive its change")
 X(CLIENT_SNAPSHOT_UNFLUSHED, "snapshot", 8, "what mounts keep back is not in a snapshot")

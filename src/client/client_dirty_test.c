@@ -356,8 +356,18 @@ static void all_body(void)
     (void)make(client, "second", &group);
     lose_memory(group);
     CHECK(client_sync_all(client) == -EIO);
+    CHECK(client_sync_all(client) == 0); /* D5 */
+
+    ino = make(client, "third", &group);
+    lose_memory(group);
     fiber_sleep(SETTLED_NS);
     CHECK(client_sync_all(client) == -EIO); /* also when the client has noticed it before */
+    CHECK(sync_ino(client, ino) == -EIO);   /* and an fsync still tells */
+    CHECK(client_sync_all(client) == 0);
+
+    ino = make(client, "fourth", &group);
+    lose_memory(group);
+    CHECK(sync_ino(client, ino) == -EIO && client_sync_all(client) == -EIO);
 }
 
 static void sync_of_all_covers_each_inode(void **state)
@@ -423,6 +433,26 @@ static void bytes_that_are_sent_again_are_flushed_again(void **state)
     fake_play(21, again_body);
 }
 
+static void syncfs_body(void)
+{
+    struct client_file *file = keep_record();
+    struct client *client = file->client;
+    CHECK(client_sync_all(client) == 0);
+    CHECK(fake.inodes[client_file_ino(file)].size == 2 * sizeof record);
+    CHECK(file->inode->dirty_count == 0);
+
+    CHECK(write_at(file, 2 * sizeof record, record, sizeof record) == 0);
+    fake.faults[RPC_OBJ_WRITE] = (struct fake_fault){.count = 1, .error = -ERR_NO_SPACE};
+    CHECK(client_sync_all(client) == -EIO && client_sync_all(client) == 0);
+    CHECK(client_fsync(file) == -ERR_NO_SPACE);
+    CHECK(client_release(file) == 0);
+}
+
+static void sync_of_all_sends_what_was_kept_back(void **state)
+{
+    fake_play(21, syncfs_body);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -440,6 +470,7 @@ int main(void)
         cmocka_unit_test(sync_of_all_covers_each_inode),
         cmocka_unit_test(data_are_flushed_beside_the_size),
         cmocka_unit_test(bytes_that_are_sent_again_are_flushed_again),
+        cmocka_unit_test(sync_of_all_sends_what_was_kept_back),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -63,8 +63,8 @@ struct client_changes {
 may_yield must_check int client_changed(struct client *client, uint64_t older, uint64_t newer,
                                         struct client_changes *ret_changes);
 void client_changes_fini(struct client_changes *changes);
-/* When it returns 0, all changes of this client that servers had acknowledged are durable. -EIO:
- * a cold start has lost one; errors of client_sync_inode. */
+/* syncfs(2). When it returns 0, all changes that this client had made before the call are durable.
+ * -EIO: one was lost, and no earlier call has said so; errors of client_sync_inode. */
 may_yield must_check int client_sync_all(struct client *client);
 /* For an administrator's other requests to primaries. It lives as long as the client. */
 struct map_asker *client_asker(struct client *client);

@@ -36,6 +36,8 @@
  *     also reported that no change before it is certain. Its rows stay, but no longer name a life.
  * D4. An inode lingers or is lost only while it has no references. All others with dirty rows are
  *     in client->changed, and so are those that linger.
+ * D5. client_sync_all reports each loss, too, whether an fsync has or not. It does not repeat that,
+ *     unless the inode has changed again and no fsync has told.
  *
  * Failures. A group does not answer: its rows stay, and it is asked again. The client dies: no
  * program is left that could fsync.
@@ -48,7 +50,6 @@
  * client hears of the first time, with a change not flushed for that long. */
 #include "client/dirty.h"
 #include "client/client_internal.h"
-#include "client/client_volume.h"
 
 #include "base/assert.h"
 #include "base/log.h"
@@ -130,6 +131,16 @@ void client_dirty_note(struct client_inode *inode, const struct map_ask *call,
     }
 }
 
+static void note_lost(struct client *client, uint64_t change)
+{
+    client->lost_changes.newest = MAX(client->lost_changes.newest, change);
+}
+
+void client_dirty_lost(struct client *client)
+{
+    note_lost(client, ++client->changes);
+}
+
 bool client_dirty_flushed(struct client_inode *inode, uint32_t group, uint64_t covers,
                           uint32_t cold_starts)
 {
@@ -139,6 +150,8 @@ bool client_dirty_flushed(struct client_inode *inode, uint32_t group, uint64_t c
         return false;
     row->life = client_dirty_life(inode->client, group, row->life, &row->end);
     bool lost = row->life < cold_starts;
+    if (lost)
+        note_lost(inode->client, row->last);
     if (row->last <= covers)
         row_drop(inode, row);
     else if (lost)
@@ -222,6 +235,7 @@ static void make_room(struct client *client)
         lose(inode);
         count++;
     }
+    client_dirty_lost(client);
     report_lost(client, count, "a group does not answer, and too many closed files wait for it");
 }
 
@@ -285,25 +299,24 @@ static bool settle(struct client_inode *inode)
         struct client_dirty *row = &inode->dirty[i - 1];
         const struct client_flushed *flushed = &client->flushed[row->group];
         row->life = client_dirty_life(client, row->group, row->life, &row->end);
-        if (row->last <= flushed->covers && row->life >= flushed->cold_starts)
+        if (row->last <= flushed->covers && row->life >= flushed->cold_starts) {
             row_drop(inode, row);
-        else if (row->life < client_cold_starts(client, row->group))
+        } else if (row->life < client_cold_starts(client, row->group)) {
+            note_lost(client, row->last);
             lost = true;
-        else
+        } else {
             ask(client, row->group);
+        }
     }
     return lost;
 }
 
-/* True: an inode has lost a change, and no fsync has reported that. */
-static bool settle_all(struct client *client)
+static void settle_all(struct client *client)
 {
     struct client_inode *inode, *after;
     uint32_t lost = 0;
-    bool any_lost = client->lost_count > 0;
     list_for_each_safe (inode, after, &client->changed, changed_link) {
         const bool is_lost = settle(inode) || (inode->behind.unheard && inode->lingers);
-        any_lost |= is_lost;
         if (inode->dirty_count == 0 && !is_lost) {
             list_remove(&inode->changed_link);
             if (inode->lingers)
@@ -318,25 +331,27 @@ static bool settle_all(struct client *client)
                     "what was written could not be sent, or all servers of a group restarted "
                     "before they had flushed it");
     waitq_wake_all(&client->linger_room);
-    return any_lost;
 }
 
 struct flushing {
     struct client *client;
+    void *work;                      /* of the fiber that waits for it */
     bool wanted[MAP_GROUPS_MAX + 1]; /* by group */
 };
 
 static may_yield int flush_wanted(void *context, uint32_t group)
 {
     const struct flushing *flushing = context;
+    fiber_set_work(flushing->work);
     return flushing->wanted[group] ? flush_group(flushing->client, group) : 0;
 }
 
-int client_sync_all(struct client *client)
+int client_dirty_flush(struct client *client)
 {
     struct flushing *flushing = mem_zalloc(sizeof *flushing);
     const struct client_inode *inode;
     flushing->client = client;
+    flushing->work = fiber_work();
     list_for_each (inode, &client->changed, changed_link) {
         for (uint32_t i = 0; i < inode->dirty_count; i++)
             flushing->wanted[inode->dirty[i].group] = true;
@@ -345,7 +360,9 @@ int client_sync_all(struct client *client)
         gather_each(ARRAY_COUNT(flushing->wanted),
                     (struct gather_width){"client-flush", FLUSH_FIBERS}, flush_wanted, flushing);
     mem_free(flushing);
-    return result < 0 ? result : settle_all(client) ? -EIO : 0;
+    if (result == 0)
+        settle_all(client);
+    return result;
 }
 
 void client_linger_fiber(void *arg)
@@ -355,6 +372,6 @@ void client_linger_fiber(void *arg)
         while (list_empty(&client->changed))
             (void)waitq_wait(&client->linger_wait, 0); /* until something is changed */
         fiber_sleep(CLIENT_LINGER_NS);
-        (void)settle_all(client); /* the next fsync tells */
+        settle_all(client);
     }
 }

@@ -31,6 +31,12 @@ struct client_flushed {
     bool asking;
 };
 
+/* What client_sync_all has to report, in numbers of client.changes (D5). */
+struct client_lost_changes {
+    uint64_t newest; /* that may have been lost */
+    uint64_t told;   /* all up to this one are durable, or were reported */
+};
+
 /* The group's number of cold starts, as the client's map has it (map_format.h). */
 uint32_t client_cold_starts(struct client *client, uint32_t group);
 /* The life of the group's memory that a change belongs to: the present one, if the change survived
@@ -46,6 +52,11 @@ must_check bool client_dirty_flushed(struct client_inode *inode, uint32_t group,
                                      uint32_t cold_starts);
 /* An fsync failed, and so has reported an error for all changes up to covers. */
 void client_dirty_told(struct client_inode *inode, uint64_t covers);
+/* A change that has no dirty row is lost, or nobody will learn whether it is. */
+void client_dirty_lost(struct client *client);
+/* Have each group flush that has dirty rows. Losses are noted, and no error. Errors as
+ * client_call. */
+may_yield must_check int client_dirty_flush(struct client *client);
 /* The last reference is gone, and the inode is dirty or has a loss that nobody has heard of
  * (loss.c). It may be freed from now on. */
 void client_linger(struct client_inode *inode);

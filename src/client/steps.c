@@ -43,6 +43,8 @@ static void forget(struct client *client, uint64_t ino)
     known_disown(client, ino);
     if (inode)
         loss_note(inode, -EIO);
+    else
+        client_dirty_lost(client);
 }
 
 /* The image has counted a change of the file that has not happened. */

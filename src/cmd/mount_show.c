@@ -132,12 +132,15 @@ void mount_describe_features(const struct fuse_features *features, char *text)
         [FUSE_FEATURE_EPOCH] = "what is mounted inside this mount may get unmounted",
         [FUSE_FEATURE_QUEUES] = "the mount ends if its process dies",
     };
+    static const char *const needs[FUSE_FEATURES] = {
+        [FUSE_FEATURE_QUEUES] = " (it needs fuse.enable_uring=1, and io_uring)",
+        [FUSE_FEATURE_SYNCFS] = " (it needs FUSE 7.47, and root): only fsync makes writes durable",
+    };
     for (enum fuse_feature feature = 0; feature < FUSE_FEATURES; feature++) {
         const char *name = fuse_feature_name(feature);
         if (!(features->offered & fuse_feature_bit(feature)))
             add(text, "fuse", "%s: not available%s", name,
-                feature == FUSE_FEATURE_QUEUES ? " (it needs fuse.enable_uring=1, and io_uring)"
-                                               : " in this kernel");
+                needs[feature] ? needs[feature] : " in this kernel");
         else if (!fuse_features_use(features, feature))
             add(text, "fuse", "%s: off", name);
         else if (feature == FUSE_FEATURE_LARGE_REQUESTS)

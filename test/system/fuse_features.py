@@ -4,6 +4,7 @@
 FUSE over io_uring needs a parameter of the kernel. The test sets it, and puts it back.
 """
 import contextlib
+import ctypes
 import errno
 import fcntl
 import mmap
@@ -11,6 +12,7 @@ import os
 import random
 import re
 import signal
+import subprocess
 import time
 import urllib.request
 
@@ -78,6 +80,73 @@ def reads_per_request(mount):
         raises(OSError, os.getxattr, file, "none.such")
     os.close(file)
     return (reads(mount.pid) - before) / 500
+
+
+# Linux 6.18 sends SYNCFS to file systems on block devices without being asked.
+ON_A_DEVICE = """
+#include <stdlib.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+int mount(const char *source, const char *place, const char *type, unsigned long flags, const void *data)
+{
+    return syscall(SYS_mount, getenv("DEVICE"), place, "fuseblk.claudefs", flags, data);
+}
+"""
+
+
+@contextlib.contextmanager
+def syncing_mount(demo):
+    """A mount that hears of syncfs, or None. If the kernel does not offer the feature, it gets a device."""
+    if not Mount(demo.mnt).lacks("syncfs"):
+        with demo.second_mount(name="syncing") as path:
+            yield path
+        return
+    if tuple(map(int, re.findall(r"\d+", os.uname().release)[:2])) < (6, 18) or not os.access("/dev/loop-control", os.W_OK):
+        yield None
+        return
+    shim, image, path = f"{demo.scratch}/device.so", f"{demo.scratch}/device", f"{demo.base}/syncing"
+    subprocess.run(["cc", "-shared", "-fPIC", "-o", shim, "-xc", "-"], input=ON_A_DEVICE, text=True, check=True)
+    run("truncate", "-s", "4096", image)
+    os.mkdir(path)
+    device = run("losetup", "--find", "--show", image).strip()
+    try:  # the command fails, because it does not find a mount of its usual type
+        subprocess.run([CLAUDEFS, "mount", demo.status()["nodes"][0]["addr"], path, "--pid-file", f"{path}.pid"],
+                       env={**os.environ, "LD_PRELOAD": shim, "DEVICE": device}, capture_output=True, check=False)
+        check(os.path.ismount(path), "nothing is mounted with a device")
+        yield path
+    finally:
+        subprocess.run(["umount", "-l", path], check=False)
+        run("losetup", "--detach", device)
+
+
+def syncfs(demo):
+    """What syncfs has covered survives the death of the mount's machine, and of all servers."""
+    with syncing_mount(demo) as path:
+        if not path:
+            note("syncfs was not tried: it needs Linux 6.18 and loop devices")
+            return
+        keeper = demo.keeper_pid("syncing")
+        victims = [*map(int, cluster.read_text(f"/proc/{keeper}/task/{keeper}/children").split()), keeper, *demo.pids(mount=False)]
+        files = {f"sync/{i}": os.urandom(i * 300) for i in range(100)}
+        os.mkdir(f"{path}/sync")
+        top = os.open(path, os.O_RDONLY)
+        held = [open(f"{path}/{name}", "wb", buffering=0) for name in files]
+        for file, content in zip(held, files.values()):
+            file.write(content)
+        result = ctypes.CDLL(None).syncfs(top)
+        for name in (signal.SIGSTOP, signal.SIGKILL):
+            for pid in victims:
+                with contextlib.suppress(ProcessLookupError):
+                    os.kill(pid, name)
+        for closer in (*(file.close for file in held), lambda: os.close(top)):
+            with contextlib.suppress(OSError):
+                closer()
+    check(result == 0, "syncfs has failed")
+    cluster.wait_for(lambda: not any(map(cluster.start_ticks, victims)), 5, "the processes to end")
+    demo.up()
+    for name, content in files.items():
+        with open(f"{demo.mnt}/{name}", "rb") as file:
+            check(file.read() == content, f"{name} has lost bytes after syncfs")
 
 
 def plain(demo):
@@ -269,6 +338,7 @@ def test():
             queues(demo)
         else:
             note("fuse_uring: skipped, the kernel lacks it or we may not switch it on")
+    syncfs(demo)
 
 
 cluster.main(test)

@@ -11,6 +11,7 @@ enum {
     MINOR_PARALLEL_WRITES = 38,
     MINOR_EPOCH = 44,
     MINOR_PRUNE = 45,
+    MINOR_SYNCFS = 47,
 };
 
 const char *fuse_feature_name(enum fuse_feature feature)
@@ -22,6 +23,7 @@ const char *fuse_feature_name(enum fuse_feature feature)
         [FUSE_FEATURE_EPOCH] = "inc_epoch",
         [FUSE_FEATURE_QUEUES] = "fuse_uring",
         [FUSE_FEATURE_PINS] = "pins",
+        [FUSE_FEATURE_SYNCFS] = "syncfs",
     };
     return names[feature];
 }
@@ -42,6 +44,7 @@ static struct fuse_features features_choose(const struct fuse_front *front,
         [FUSE_FEATURE_EPOCH] = in->minor >= MINOR_EPOCH,
         [FUSE_FEATURE_QUEUES] = (flags2 & FUSE_OVER_IO_URING) && front->machine.queue_count > 0,
         [FUSE_FEATURE_PINS] = in->minor >= MINOR_PRUNE,
+        [FUSE_FEATURE_SYNCFS] = in->minor >= MINOR_SYNCFS && (flags2 & FUSE_HAS_SYNCFS),
     };
     struct fuse_features features = {0};
     for (enum fuse_feature feature = 0; feature < FUSE_FEATURES; feature++)
@@ -72,6 +75,7 @@ static uint32_t flags2_wanted(const struct fuse_front *front, const struct fuse_
 {
     return FUSE_HAS_EXPIRE_ONLY | FUSE_DIRECT_IO_ALLOW_MMAP | FUSE_SECURITY_CTX |
            (front->options.idmap ? FUSE_ALLOW_IDMAP : 0) |
+           (fuse_features_use(features, FUSE_FEATURE_SYNCFS) ? FUSE_HAS_SYNCFS : 0) |
            (fuse_features_use(features, FUSE_FEATURE_QUEUES) ? FUSE_OVER_IO_URING : 0);
 }
 

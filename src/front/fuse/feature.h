@@ -14,6 +14,7 @@ enum fuse_feature {
     FUSE_FEATURE_EPOCH,           /* one message makes the kernel forget all names (notify.c) */
     FUSE_FEATURE_QUEUES,          /* FUSE over io_uring (queues.c) */
     FUSE_FEATURE_PINS,            /* removed inodes stay while programs have them (pins.c) */
+    FUSE_FEATURE_SYNCFS,          /* sync(2) and syncfs(2) wait for servers */
     FUSE_FEATURES
 };
 

@@ -23,6 +23,7 @@ enum {
     EPOCH = 1 << FUSE_FEATURE_EPOCH,
     QUEUES = 1 << FUSE_FEATURE_QUEUES,
     PINS = 1 << FUSE_FEATURE_PINS,
+    SYNCFS = 1 << FUSE_FEATURE_SYNCFS,
     ALL = (1 << FUSE_FEATURES) - 1,
 };
 
@@ -93,17 +94,21 @@ static may_yield void choices(void)
     const struct fuse_features *features = &test.front.features;
     test.front.machine.queue_count = 2;
     for (uint32_t switched = 0; switched <= ALL; switched++) {
-        const uint32_t used = switched ^ (PLUS | PARALLEL | LARGE | PINS);
-        const struct fuse_init_out out = init(45, UINT32_MAX, switched);
+        const uint32_t used = switched ^ (PLUS | PARALLEL | LARGE | PINS | SYNCFS);
+        const struct fuse_init_out out = init(47, UINT32_MAX, switched);
         CHECK(features->offered == ALL && features->used == used);
         CHECK(!(out.flags & FUSE_DO_READDIRPLUS) == !(used & PLUS));
         CHECK(!(out.flags2 & FUSE_OVER_IO_URING) == !(used & QUEUES));
+        CHECK(!(out.flags2 & FUSE_HAS_SYNCFS) == !(used & SYNCFS));
         CHECK(out.max_write == (used & LARGE ? 1u << 20 : 128u << 10));
         CHECK(out.max_pages * 4096u == out.max_write && features->io_bytes == out.max_write);
         CHECK(!(open_flags() & FOPEN_PARALLEL_DIRECT_WRITES) == !(used & PARALLEL));
     }
     CHECK(init(31, 0, EPOCH | QUEUES).max_write == 128 << 10);
     CHECK(features->offered == 0 && features->used == 0);
+    CHECK(!(init(46, UINT32_MAX, 0).flags2 & FUSE_HAS_SYNCFS));
+    (void)init(47, ~FUSE_HAS_SYNCFS, 0); /* a mount of a user */
+    CHECK(!(features->offered & SYNCFS));
     (void)init(43, UINT32_MAX, EPOCH);
     CHECK(features->used == (PLUS | PARALLEL | LARGE));
     test.front.machine = (struct fuse_machine){.pages_max = 64}; /* and epoll */

@@ -42,6 +42,7 @@ may_yield int fuse_op_lseek(struct fuse_request *request);
 may_yield int fuse_op_write(struct fuse_request *request);
 may_yield int fuse_op_flush(struct fuse_request *request);
 may_yield int fuse_op_fsync(struct fuse_request *request);
+may_yield int fuse_op_syncfs(struct fuse_request *request);
 may_yield int fuse_op_release(struct fuse_request *request);
 may_yield int fuse_op_fallocate(struct fuse_request *request);
 may_yield int fuse_op_copy(struct fuse_request *request);

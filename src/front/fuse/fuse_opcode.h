@@ -54,6 +54,7 @@ enum fuse_opcode {
     FUSE_RENAME2 = 45,
     FUSE_LSEEK = 46,
     FUSE_COPY_FILE_RANGE = 47,
+    FUSE_SYNCFS = 50,
     FUSE_TMPFILE = 51,
     FUSE_STATX = 52,
     FUSE_OPCODE_MAX = 63,
@@ -98,6 +99,7 @@ enum fuse_uring_op {
 #define FUSE_DIRECT_IO_ALLOW_MMAP (1u << 4)
 #define FUSE_ALLOW_IDMAP          (1u << 8)
 #define FUSE_OVER_IO_URING        (1u << 9)
+#define FUSE_HAS_SYNCFS           (1u << 12) /* offered only to those with CAP_SYS_ADMIN */
 
 /* SETATTR: fuse_setattr_in.valid */
 #define FATTR_MODE         (1u << 0)

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "base/plant.h"
+#include "client/client_volume.h"
 #include "front/fuse/owner.h"
 #include "front/fuse/share.h"
 #include "front/fuse/short_read.h"
@@ -425,6 +426,11 @@ int fuse_op_fsync(struct fuse_request *request)
     if (result == 0 && !request->replied)
         fuse_tail_synced(request, file);
     return reply_empty(request, result);
+}
+
+int fuse_op_syncfs(struct fuse_request *request)
+{
+    return reply_empty(request, client_sync_all(request->front->client));
 }
 
 static may_yield void secure_tail(struct fuse_request *request, const struct client_file *file,

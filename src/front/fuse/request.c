@@ -81,6 +81,7 @@ static const struct fuse_row rows[FUSE_OPCODE_MAX + 1] = {
     [FUSE_WRITE] = {"write", fuse_op_write, FUSE_CHANGES, true},
     [FUSE_FLUSH] = {"flush", fuse_op_flush, .kind = FUSE_CHANGES},
     [FUSE_FSYNC] = {"fsync", fuse_op_fsync, .kind = FUSE_ASKS},
+    [FUSE_SYNCFS] = {"syncfs", fuse_op_syncfs, .kind = FUSE_ASKS},
     [FUSE_RELEASE] = {"release", fuse_op_release, .kind = FUSE_CHANGES},
     [FUSE_GETLK] = {"getlk", fuse_op_getlk, .kind = FUSE_ASKS},
     [FUSE_SETLK] = {"setlk", fuse_op_setlk, .kind = FUSE_CHANGES},
