@@ -125,6 +125,16 @@ static may_yield void await_early(struct group *group, uint32_t reign)
         (void)waitq_wait(&group->state_waitq, 0);
 }
 
+/* Its removal makes a new epoch. A round before that would wait for the member again. */
+static bool drops_member(const struct group *group)
+{
+    for (uint32_t i = 0; i < group->member_count; i++) {
+        if (group->members[i].dropping)
+            return true;
+    }
+    return false;
+}
+
 int group_flush(struct group *group)
 {
     uint64_t seq = group_last(group);
@@ -138,7 +148,7 @@ int group_flush(struct group *group)
         uint64_t covers = group->commit_seq;
         uint32_t epoch = group->epoch;
         assert(covers >= seq);
-        result = flush_once(group, covers, 0);
+        result = drops_member(group) ? -ERR_GAP : flush_once(group, covers, 0);
         if (result == 0 && group->epoch == epoch)
             group->durable_seq = MAX(group->durable_seq, covers);
         if (result == -ERR_FENCED)

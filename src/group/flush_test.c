@@ -135,6 +135,17 @@ static void a_silent_member_costs_no_more_time(void **state)
     assert_true(took_ns[true] < took_ns[false] + 100 * NS_PER_MS);
 }
 
+static void a_hung_disk_is_waited_for_once(void **state)
+{
+    for (uint32_t early = 0; early < 2; early++) {
+        start(1);
+        world.map_ns = 50 * NS_PER_MS;
+        set_flush_time(2, 90 * NS_PER_S);
+        assert_in_range(sync_row(1, early), 10 * NS_PER_S, 11 * NS_PER_S);
+        sim_free(world.sim);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -142,6 +153,7 @@ int main(void)
         cmocka_unit_test(the_member_alone_has_the_row),
         cmocka_unit_test(none_begins_beside_a_joining_member),
         cmocka_unit_test(a_silent_member_costs_no_more_time),
+        cmocka_unit_test(a_hung_disk_is_waited_for_once),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

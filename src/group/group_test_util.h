@@ -37,6 +37,7 @@ struct world {
     struct map_group quiet; /* a second one; id 0: there is none */
     uint32_t incarnations[NODES];
     bool started;
+    uint64_t map_ns; /* how long a change of the group takes */
 };
 
 static struct world world;
@@ -101,6 +102,8 @@ may_yield int map_client_change_group(struct map_client *client, uint32_t group,
 {
     (void)client;
     (void)deadline_ns;
+    if (world.map_ns)
+        fiber_sleep(world.map_ns);
     if (group != GROUP || epoch != world.group.epoch || !member(node))
         return -ERR_CAS_FAILED;
     member(node)->state = op == GROUP_CHANGE_IN_SYNC ? MAP_MEMBER_IN_SYNC : MAP_MEMBER_JOINING;
