@@ -161,6 +161,7 @@ struct client *client_new(struct rpc *rpc, struct map_client *map,
     waitq_init(&client->lazy_wait);
     list_init(&client->changed);
     list_init(&client->lost);
+    htable_init(&client->unsynced.rows);
     waitq_init(&client->linger_wait);
     waitq_init(&client->linger_room);
     list_init(&client->files);

@@ -453,6 +453,38 @@ static void sync_of_all_sends_what_was_kept_back(void **state)
     fake_play(21, syncfs_body);
 }
 
+static void after_losses_body(void)
+{
+    struct client_file *file = keep_record();
+    struct client *client = file->client;
+    const uint64_t ino = client_file_ino(file);
+    const uint32_t group = map_view_of_object(&fake.view, (struct file_id){.ino = ino}, 0)->id;
+    fake.faults[RPC_OBJ_SYNC] = dark;
+    CHECK(client_fsync(file) == -EIO); /* after io_timeout */
+    lose_memory(group);
+    fake.faults[RPC_OBJ_SYNC].count = 0;
+    CHECK(client_sync_all(client) == -EIO);
+
+    /* No fsync tells of the next loss. Later writes of the file are not lost for that, */
+    CHECK(write_at(file, 0, record, sizeof record) == 0 && behind_settle(file->inode) == 0);
+    lose_memory(group);
+    CHECK(client_sync_all(client) == -EIO);
+    CHECK(write_at(file, 0, record, sizeof record) == 0 && client_sync_all(client) == 0);
+
+    /* nor are they forgotten when it is closed. */
+    fake.faults[RPC_OBJ_SYNC] = dark;
+    CHECK(write_at(file, 0, record, sizeof record) == 0 && client_release(file) == 0);
+    fiber_sleep(SETTLED_NS);
+    CHECK(client->lost_count == 1 && client_sync_all(client) == -EIO);
+    fake.faults[RPC_OBJ_SYNC].count = 0;
+    CHECK(client_sync_all(client) == 0);
+}
+
+static void sync_of_all_does_not_go_by_what_fsync_has_told(void **state)
+{
+    fake_play(21, after_losses_body);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -471,6 +503,7 @@ int main(void)
         cmocka_unit_test(data_are_flushed_beside_the_size),
         cmocka_unit_test(bytes_that_are_sent_again_are_flushed_again),
         cmocka_unit_test(sync_of_all_sends_what_was_kept_back),
+        cmocka_unit_test(sync_of_all_does_not_go_by_what_fsync_has_told),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -80,7 +80,7 @@ struct client {
     uint64_t changes;                          /* acknowledged, ever */
     struct client_inode *before; /* has the changes of an earlier process (kept.c); or NULL */
     struct client_flushed flushed[MAP_GROUPS_MAX + 1]; /* by group */
-    struct client_lost_changes lost_changes;
+    struct client_unsynced unsynced;
     struct client_dir_attr dir_attrs[CLIENT_DIR_ATTRS];
     uint64_t links_changed_ns;               /* the last link, unlink or rename of ours ended */
     struct client_state told[CLIENT_STATES]; /* the attributes that an adapter was told last */

@@ -36,8 +36,8 @@
  *     also reported that no change before it is certain. Its rows stay, but no longer name a life.
  * D4. An inode lingers or is lost only while it has no references. All others with dirty rows are
  *     in client->changed, and so are those that linger.
- * D5. client_sync_all reports each loss, too, whether an fsync has or not. It does not repeat that,
- *     unless the inode has changed again and no fsync has told.
+ * D5. Each change is also in one row of its group for the whole client, which syncfs goes by. Any
+ *     flush of the group clears that row, and counts a loss once. What fsync tells does not matter.
  *
  * Failures. A group does not answer: its rows stay, and it is asked again. The client dies: no
  * program is left that could fsync.
@@ -81,6 +81,17 @@ static struct client_dirty *row_of(struct client_inode *inode, uint32_t group)
     return NULL;
 }
 
+struct unsynced_row {
+    struct htable_node node;
+    struct client_dirty dirty;
+};
+
+static struct unsynced_row *unsynced_find(const struct client *client, uint32_t group)
+{
+    struct htable_node *node = htable_first(&client->unsynced.rows, group);
+    return node ? container_of(node, struct unsynced_row, node) : NULL;
+}
+
 static void row_drop(struct client_inode *inode, struct client_dirty *row)
 {
     assert(inode->dirty_count > 0);
@@ -100,12 +111,53 @@ uint32_t client_dirty_life(struct client *client, uint32_t group, uint32_t life,
     return came_through && !PLANT(CLIENT_CUT_IS_LOSS) ? row->cold_starts : life;
 }
 
+/* The row gets the client's newest change, which was made in that life. */
+static void row_add(struct client *client, struct client_dirty *row, uint32_t life,
+                    const struct log_position *end)
+{
+    if (row->life != life && row->life != LIFE_TOLD) { /* both as of today, then the older one */
+        row->life = client_dirty_life(client, row->group, row->life, &row->end);
+        life = client_dirty_life(client, row->group, life, end);
+    }
+    row->life = MIN(row->life, life);
+    if (log_position_reaches(end, &row->end))
+        row->end = *end;
+    row->last = client->changes;
+}
+
+/* The group has answered a flush. True: the row had a change that is lost. */
+static bool row_flushed(struct client *client, struct client_dirty *row, uint32_t cold_starts)
+{
+    row->life = client_dirty_life(client, row->group, row->life, &row->end);
+    if (row->life >= cold_starts)
+        return false;
+    row->life = cold_starts; /* for its newer changes */
+    return true;
+}
+
+/* The same for what is noted by group alone. */
+static void group_flushed(struct client *client, uint32_t group, uint64_t covers,
+                          uint32_t cold_starts)
+{
+    struct unsynced_row *all = unsynced_find(client, group);
+    kept_dirty_flushed(client, group, covers, cold_starts);
+    if (!all)
+        return;
+    if (row_flushed(client, &all->dirty, cold_starts))
+        client->unsynced.losses++; /* D5 */
+    if (all->dirty.last <= covers) {
+        htable_remove(&client->unsynced.rows, &all->node);
+        mem_free(all);
+    }
+}
+
 void client_dirty_note(struct client_inode *inode, const struct map_ask *call,
                        const struct log_position *end)
 {
     struct client *client = inode->client;
-    uint32_t group = call->answered_by_group;
-    uint32_t life = call->cold_starts;
+    const uint32_t group = call->answered_by_group;
+    const struct client_dirty clean = {.group = group, .life = LIFE_TOLD};
+    struct unsynced_row *all = unsynced_find(client, group);
     struct client_dirty *row = row_of(inode, group);
     if (!row) {
         if (inode->dirty_count == inode->dirty_room) {
@@ -114,16 +166,16 @@ void client_dirty_note(struct client_inode *inode, const struct map_ask *call,
             inode->dirty = mem_realloc(inode->dirty, inode->dirty_room * sizeof inode->dirty[0]);
         }
         row = &inode->dirty[inode->dirty_count++];
-        *row = (struct client_dirty){.group = group, .life = LIFE_TOLD};
+        *row = clean;
     }
-    if (row->life != life && row->life != LIFE_TOLD) { /* both as of today, then the older one */
-        row->life = client_dirty_life(client, group, row->life, &row->end);
-        life = client_dirty_life(client, group, life, end);
+    if (!all) {
+        all = mem_alloc(sizeof *all);
+        *all = (struct unsynced_row){.dirty = clean};
+        htable_insert(&client->unsynced.rows, &all->node, group);
     }
-    row->life = MIN(row->life, life);
-    if (log_position_reaches(end, &row->end))
-        row->end = *end;
-    row->last = ++client->changes;
+    client->changes++;
+    row_add(client, row, call->cold_starts, end);
+    row_add(client, &all->dirty, call->cold_starts, end);
     kept_dirty_note(client, row);
     if (list_empty(&inode->changed_link)) {
         list_push_back(&client->changed, &inode->changed_link);
@@ -131,31 +183,16 @@ void client_dirty_note(struct client_inode *inode, const struct map_ask *call,
     }
 }
 
-static void note_lost(struct client *client, uint64_t change)
-{
-    client->lost_changes.newest = MAX(client->lost_changes.newest, change);
-}
-
-void client_dirty_lost(struct client *client)
-{
-    note_lost(client, ++client->changes);
-}
-
 bool client_dirty_flushed(struct client_inode *inode, uint32_t group, uint64_t covers,
                           uint32_t cold_starts)
 {
     struct client_dirty *row = row_of(inode, group);
-    kept_dirty_flushed(inode->client, group, covers, cold_starts);
+    group_flushed(inode->client, group, covers, cold_starts);
     if (!row)
         return false;
-    row->life = client_dirty_life(inode->client, group, row->life, &row->end);
-    bool lost = row->life < cold_starts;
-    if (lost)
-        note_lost(inode->client, row->last);
+    const bool lost = row_flushed(inode->client, row, cold_starts);
     if (row->last <= covers)
         row_drop(inode, row);
-    else if (lost)
-        row->life = cold_starts;
     return lost;
 }
 
@@ -235,7 +272,6 @@ static void make_room(struct client *client)
         lose(inode);
         count++;
     }
-    client_dirty_lost(client);
     report_lost(client, count, "a group does not answer, and too many closed files wait for it");
 }
 
@@ -265,7 +301,7 @@ static may_yield int flush_group(struct client *client, uint32_t group)
     if (result >= 0 && covers >= flushed->covers) { /* else a later one has overtaken it */
         flushed->covers = covers;
         flushed->cold_starts = cold_starts;
-        kept_dirty_flushed(client, group, covers, cold_starts);
+        group_flushed(client, group, covers, cold_starts);
     }
     return MIN(result, 0);
 }
@@ -299,14 +335,12 @@ static bool settle(struct client_inode *inode)
         struct client_dirty *row = &inode->dirty[i - 1];
         const struct client_flushed *flushed = &client->flushed[row->group];
         row->life = client_dirty_life(client, row->group, row->life, &row->end);
-        if (row->last <= flushed->covers && row->life >= flushed->cold_starts) {
+        if (row->last <= flushed->covers && row->life >= flushed->cold_starts)
             row_drop(inode, row);
-        } else if (row->life < client_cold_starts(client, row->group)) {
-            note_lost(client, row->last);
+        else if (row->life < client_cold_starts(client, row->group))
             lost = true;
-        } else {
+        else
             ask(client, row->group);
-        }
     }
     return lost;
 }
@@ -335,31 +369,28 @@ static void settle_all(struct client *client)
 
 struct flushing {
     struct client *client;
-    void *work;                      /* of the fiber that waits for it */
-    bool wanted[MAP_GROUPS_MAX + 1]; /* by group */
+    void *work; /* of the fiber that waits for it */
+    uint32_t *groups;
 };
 
-static may_yield int flush_wanted(void *context, uint32_t group)
+static may_yield int flush_nth(void *context, uint32_t index)
 {
     const struct flushing *flushing = context;
     fiber_set_work(flushing->work);
-    return flushing->wanted[group] ? flush_group(flushing->client, group) : 0;
+    return flush_group(flushing->client, flushing->groups[index]);
 }
 
 int client_dirty_flush(struct client *client)
 {
-    struct flushing *flushing = mem_zalloc(sizeof *flushing);
-    const struct client_inode *inode;
-    flushing->client = client;
-    flushing->work = fiber_work();
-    list_for_each (inode, &client->changed, changed_link) {
-        for (uint32_t i = 0; i < inode->dirty_count; i++)
-            flushing->wanted[inode->dirty[i].group] = true;
-    }
-    const int result =
-        gather_each(ARRAY_COUNT(flushing->wanted),
-                    (struct gather_width){"client-flush", FLUSH_FIBERS}, flush_wanted, flushing);
-    mem_free(flushing);
+    const struct htable *rows = &client->unsynced.rows;
+    struct flushing flushing = {client, fiber_work(),
+                                mem_alloc((rows->count + 1) * sizeof *flushing.groups)};
+    uint32_t count = 0;
+    for (struct htable_node *node = htable_walk(rows, NULL); node; node = htable_walk(rows, node))
+        flushing.groups[count++] = container_of(node, struct unsynced_row, node)->dirty.group;
+    const int result = gather_each(count, (struct gather_width){"client-flush", FLUSH_FIBERS},
+                                   flush_nth, &flushing);
+    mem_free(flushing.groups);
     if (result == 0)
         settle_all(client);
     return result;

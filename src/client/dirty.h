@@ -7,6 +7,7 @@
 #include <stdint.h>
 
 #include "base/defs.h"
+#include "base/htable.h"
 #include "format/log_position.h"
 
 struct client;
@@ -31,10 +32,11 @@ struct client_flushed {
     bool asking;
 };
 
-/* What client_sync_all has to report, in numbers of client.changes (D5). */
-struct client_lost_changes {
-    uint64_t newest; /* that may have been lost */
-    uint64_t told;   /* all up to this one are durable, or were reported */
+/* What client_sync_all has to cover and to report (D5). */
+struct client_unsynced {
+    struct htable rows; /* by group: the changes of all inodes */
+    uint64_t losses;    /* ever, */
+    uint64_t told;      /* and those that it has reported */
 };
 
 /* The group's number of cold starts, as the client's map has it (map_format.h). */
@@ -52,10 +54,8 @@ must_check bool client_dirty_flushed(struct client_inode *inode, uint32_t group,
                                      uint32_t cold_starts);
 /* An fsync failed, and so has reported an error for all changes up to covers. */
 void client_dirty_told(struct client_inode *inode, uint64_t covers);
-/* A change that has no dirty row is lost, or nobody will learn whether it is. */
-void client_dirty_lost(struct client *client);
-/* Have each group flush that has dirty rows. Losses are noted, and no error. Errors as
- * client_call. */
+/* Have each group flush that has changes of any inode. A loss is counted, and is no error. Errors
+ * as client_call. */
 may_yield must_check int client_dirty_flush(struct client *client);
 /* The last reference is gone, and the inode is dirty or has a loss that nobody has heard of
  * (loss.c). It may be freed from now on. */

@@ -310,9 +310,8 @@ void kept_ask(struct client *client, struct kept_call *call, uint64_t deadline_n
     };
     int result = client_call_change(client, &ask, META_ASK);
     map_ask_fini(&ask);
-    call->status = MIN(result, 0);
-    call->cold_starts = ask.cold_starts;
-    publish(&call->state, KEPT_ANSWERED);
+    call->rep.end = CLIENT_END_UNKNOWN;
+    kept_answer(call, MIN(result, 0), &ask, NULL);
     slot_give(&client->meta_slots, slot_by_index(&client->meta_slots, req.slot));
 }
 

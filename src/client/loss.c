@@ -40,7 +40,7 @@ void loss_note(struct client_inode *inode, int error)
     inode->behind.error = error;
     inode->behind.errors++;
     inode->behind.unheard = true;
-    client_dirty_lost(inode->client);
+    inode->client->unsynced.losses++;
     if (inode->writing_files == 0 && !client->restores_files)
         return;
     struct kept_loss *row = row_of(client, inode->ino);

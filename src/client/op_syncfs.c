@@ -10,7 +10,7 @@
 enum { SENDERS = 32 };
 
 struct sending {
-    void *work; /* of the fiber that waits for it */
+    struct client_work work; /* the caller's patience; his record has no room for so many calls */
     struct client_inode **inodes;
     uint32_t count;
 };
@@ -22,15 +22,16 @@ static bool keeps_back(const struct client_inode *inode)
 
 static may_yield int send_inode(void *context, uint32_t index)
 {
-    const struct sending *sending = context;
-    fiber_set_work(sending->work);
+    struct sending *sending = context;
+    fiber_set_work(&sending->work);
     const int result = client_inode_flush(sending->inodes[index]);
     return result == -ENOENT || result == -ESTALE ? 0 : result; /* the file has gone */
 }
 
 static may_yield int send_inodes(struct client *client)
 {
-    struct sending sending = {.work = fiber_work()};
+    void *own_work = fiber_work();
+    struct sending sending = {.work = {.client = client, .patience = client_patience_now()}};
     sending.inodes = mem_alloc((client->inodes.count + 1) * sizeof *sending.inodes);
     for (struct htable_node *node = htable_walk(&client->inodes, NULL); node;
          node = htable_walk(&client->inodes, node)) {
@@ -42,6 +43,7 @@ static may_yield int send_inodes(struct client *client)
     }
     const int result = gather_each(sending.count, (struct gather_width){"client-sync", SENDERS},
                                    send_inode, &sending);
+    fiber_set_work(own_work);
     for (uint32_t i = 0; i < sending.count; i++)
         client_inode_put(sending.inodes[i]);
     mem_free(sending.inodes);
@@ -50,15 +52,14 @@ static may_yield int send_inodes(struct client *client)
 
 int client_sync_all(struct client *client)
 {
-    const uint64_t told = client->lost_changes.told; /* calls at the same time all tell */
+    const uint64_t told = client->unsynced.told; /* calls at the same time all tell */
     int result = PLANT(CLIENT_SYNCFS_UNSENT) ? 0 : send_inodes(client);
     if (result == 0 && !delegated_flush(client, client_deadline_ns(client, env_now_ns())))
         result = -EIO;
-    const uint64_t covers = client->changes;
     if (result == 0)
         result = client_dirty_flush(client);
     if (result < 0 || client_patience_over(0)) /* a loss is for the next call then */
         return result < 0 ? result : -EIO;
-    client->lost_changes.told = MAX(client->lost_changes.told, covers);
-    return client->lost_changes.newest > told ? -EIO : 0;
+    client->unsynced.told = client->unsynced.losses;
+    return client->unsynced.losses > told ? -EIO : 0;
 }

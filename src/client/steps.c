@@ -44,7 +44,7 @@ static void forget(struct client *client, uint64_t ino)
     if (inode)
         loss_note(inode, -EIO);
     else
-        client_dirty_lost(client);
+        client->unsynced.losses++;
 }
 
 /* The image has counted a change of the file that has not happened. */
@@ -177,8 +177,12 @@ static may_yield void settle(struct delegated_group *group, struct kept_batch *k
 {
     if (kept->call.state == KEPT_SENT)
         kept_ask(group->client, &kept->call, env_now_ns() + EVER_NS);
-    if (kept->call.status == 0 && !PLANT(CLIENT_STEPS_TWICE))
+    if (kept->call.status == 0 && !PLANT(CLIENT_STEPS_TWICE)) {
+        const struct map_ask answer = {.answered_by_group = kept->call.group,
+                                       .cold_starts = kept->call.cold_starts};
+        client_dirty_note(group->client->before, &answer, &kept->call.rep.end);
         land(group, kept, NULL, 0);
+    }
     publish(&kept->call.state, KEPT_NONE);
 }
 

@@ -127,13 +127,18 @@ def syncfs(demo):
             return
         keeper = demo.keeper_pid("syncing")
         victims = [*map(int, cluster.read_text(f"/proc/{keeper}/task/{keeper}/children").split()), keeper, *demo.pids(mount=False)]
-        files = {f"sync/{i}": os.urandom(i * 300) for i in range(100)}
-        os.mkdir(f"{path}/sync")
+        for folder in (f"{path}/new", f"{demo.mnt}/old"):
+            os.mkdir(folder)
+        for i in range(50):  # outside of a delegated directory, the time of each overwrite takes a request
+            with open(f"{demo.mnt}/old/{i}", "wb") as file:
+                file.write(bytes(8192))
+        files = {f"old/{i}": os.urandom(8192) for i in range(50)} | {f"new/{i}": os.urandom(i * 600) for i in range(50)}
         top = os.open(path, os.O_RDONLY)
-        held = [open(f"{path}/{name}", "wb", buffering=0) for name in files]
+        held = [open(os.open(f"{path}/{name}", os.O_WRONLY | os.O_CREAT), "wb", buffering=0) for name in files]
         for file, content in zip(held, files.values()):
             file.write(content)
         result = ctypes.CDLL(None).syncfs(top)
+        survived = all(map(start_ticks, victims))
         for name in (signal.SIGSTOP, signal.SIGKILL):
             for pid in victims:
                 with contextlib.suppress(ProcessLookupError):
@@ -141,8 +146,8 @@ def syncfs(demo):
         for closer in (*(file.close for file in held), lambda: os.close(top)):
             with contextlib.suppress(OSError):
                 closer()
-    check(result == 0, "syncfs has failed")
-    cluster.wait_for(lambda: not any(map(cluster.start_ticks, victims)), 5, "the processes to end")
+    check(result == 0 and survived, "syncfs has failed, or the mount's process was replaced")
+    wait_for(lambda: not any(map(start_ticks, victims)), 5, "the processes to end")
     demo.up()
     for name, content in files.items():
         with open(f"{demo.mnt}/{name}", "rb") as file:
