@@ -573,18 +573,20 @@ static void mtimes_restore(struct client *client)
 
 /* ---- sessions ------------------------------------------------------------------------------ */
 
+void kept_unsent_add_runs(struct kept_unsent *unsent, const struct kept_run runs[KEPT_RUNS])
+{
+    for (const struct kept_run *run = runs; run < runs + KEPT_RUNS; run++) {
+        unsent->any |= run->ino != 0;
+        unsent->bytes += run->ino != 0 ? run->bytes : 0;
+    }
+}
+
 struct kept_unsent kept_unsent(const struct client_kept *kept)
 {
     struct kept_unsent unsent = {0};
-    for (const struct kept_run *run = kept->behind.runs; run < kept->behind.runs + KEPT_RUNS;
-         run++) {
-        unsent.any |= run->ino != 0;
-        unsent.bytes += run->ino != 0 ? run->bytes : 0;
-    }
-    for (const struct kept_batch *batch = kept->steps.batches;
-         batch < kept->steps.batches + KEPT_BATCHES; batch++)
-        unsent.steps |= batch->group != 0 && batch->sent < batch->used;
-    unsent.any |= unsent.steps;
+    kept_unsent_add_runs(&unsent, kept->behind.runs);
+    for (uint32_t i = 0; i < KEPT_BATCHES; i++)
+        kept_unsent_add_batch(&unsent, &kept->steps.batches[i]);
     return unsent;
 }
 

@@ -312,10 +312,15 @@ EVENT("keeper-restart", "The process that serves a mount was killed, or has cras
       "with a claudefs support bundle.")
 EVENT("keeper-start", "The next process of a running mount cannot start.",
       "Programs wait. After ten seconds they lose locks, and open files without a name. The keeper "
-      "tries again for io_timeout, or for ever with the option hard. Then the mount ends, and what "
-      "it has not sent is lost.",
+      "keeps what was written, and tries again.",
       "Remove the cause that this line or the one before it names. If no process is allowed, end "
       "some of this user's.")
+EVENT("keeper-refuse", "No process of a running mount could start for all of io_timeout.",
+      "Calls fail with EIO. Open files work again when a process starts, and it sends the writes.",
+      "Remove the cause that the lines keeper-start name.")
+EVENT("keeper-unsent", "A mount has ended with writes to send, and no process for that can start.",
+      "Its keeper stays, and tries again. Other mounts do not see those writes yet.",
+      "Remove the cause that the lines keeper-start name. SIGQUIT ends the keeper, and loses them.")
 EVENT("keeper-version", "The newly installed program cannot take over the running mount.",
       "The mount goes on with the old version.", "Unmount and mount again to get the new one.")
 EVENT("keeper-end", "The keeper has given up starting a process for its mount.",

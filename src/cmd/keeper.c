@@ -15,9 +15,10 @@
  * key, and where the servers are (mount_servers.h).
  *
  * Invariants.
- * U1. The next daemon starts when the last one has ended, threads included. So one process at a
+ * U1. The next daemon starts when the last one has ended, threads included. So one daemon at a
  *     time writes the memory.
- * U2. The keeper knows nothing of what is in the memory, so it can run daemons of later versions.
+ * U2. The keeper can run daemons of later versions. It looks into the memory only if that has the
+ *     layout of its own version, as the first daemon has made it.
  *     It starts the program that lies under its own path now. A new program is on trial until one
  *     of its daemons has lived for TRIAL_MS. It fails if it ends with an error, does not serve
  *     within START_MS, stops answering pings, or crashes twice. The keeper then runs the last
@@ -26,32 +27,39 @@
  *     to root, to us, or to the owner of the last one.
  * U3. Signals that come while no daemon listens wait for the next one: they stay blocked in it
  *     until it takes them. If a daemon was to end the mount, so is the next one.
- * U4. Nobody serves the mount between two daemons. So the keeper and a starting daemon must not
- *     look into it. The keeper removes the mount's directories from the search paths of the
+ * U4. No file is served between two daemons. So the keeper and a starting daemon must not look
+ *     into the mount. The keeper removes the mount's directories from the search paths of the
  *     environment. It looks for no new program if the mount hides the program's path.
- * U5. The memory has bytes that programs were told are written. So the keeper waits for a daemon as
- *     a daemon waits for servers: for io_timeout, or for ever with the option hard. A start
- *     *fails* if there is no process for it, or if the daemon does not serve or lives for less than
- *     SHORT_LIFE_MS. A start that hangs is ended. The keeper pauses longer after each failure. It
- *     gives up when that time is over and two starts have failed. It then unmounts, so that
- *     programs get errors and do not hang. After an unmount or SIGTERM it tries for END_MS more.
+ * U5. The keeper tries to start a daemon for as long as the mount lives. A start *fails* if there
+ *     is no process for it, or if the daemon does not serve or lives for less than SHORT_LIFE_MS.
+ *     A start that hangs is ended. The keeper pauses longer after each failure.
+ * U6. Programs wait for a daemon as they wait for servers: for io_timeout, or for ever with the
+ *     option hard. That time counts from the end of the last daemon that has not failed. Then the
+ *     keeper answers their calls with EIO, until a daemon serves (front/fuse/deputy.c).
+ * U7. The memory has bytes that programs were told are written. After an unmount or SIGTERM the
+ *     keeper tries for END_MS more. If the memory still has something for servers, the keeper
+ *     *stays*, and goes on trying. Only SIGQUIT makes it give that up. The log says how much it is.
  *
  * Crash cases. The keeper is killed: the daemon sends what it keeps back, and ends, too. Without a
  * keeper, the next crash would lose that. Programs then get ENOTCONN until `claudefs mount` is
  * called for the same place; they do not write into the directory below.
  *
  * Limits. A daemon that has begun to serve and then hangs is noticed only on trial, and only if its
- * reactor stands still. Kill any other one. */
+ * reactor stands still. Kill any other one. The keeper cannot answer for a mount with the option
+ * fuse_uring, so it unmounts that after io_timeout. Only root can do so while files are open.
+ * Another user's keeper gives up then. */
 #include "cmd/keeper.h"
 
 #include <errno.h>
 #include <fcntl.h>
+#include <poll.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
+#include <sys/signalfd.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
@@ -61,15 +69,19 @@
 #include "base/errors.h"
 #include "base/log.h"
 #include "cmd/mount_point.h"
+#include "cmd/mount_show.h"
 #include "cmd/process.h"
 #include "cmd/program_log.h"
 #include "cmd/report.h"
+#include "env/linux.h"
+#include "front/fuse/deputy.h"
 
 enum : uint64_t {
     SHORT_LIFE_MS = 500,
     START_MS = 5000,       /* a mount that is silent for twice as long loses its locks */
-    SLOW_START_MS = 30000, /* of a proven program, if half of the keeper's patience is more */
-    PATIENCE_MIN_MS = 2 * START_MS,
+    SLOW_START_MS = 30000, /* of a proven program, unless programs wait for it */
+    DEPUTY_MS = 1000,      /* without a daemon; then the keeper reads the kernel's requests */
+    DEPUTY_STEP_MS = 50,
     END_MS = 3000, /* with a pause, less than the next mount waits for a cache_dir */
     PING_MS = 1000,
     TRIAL_MS = 600000,
@@ -87,13 +99,18 @@ struct keeper {
     int socket;               /* the keeper's end */
     int servers_fd;
     sigset_t signals;
+    int signals_fd; /* can be read while one of them waits */
+    struct fuse_deputy *deputy;
     bool ready;           /* the mount is in use */
     bool gone_back;       /* the program under our path cannot go on */
     bool is_hidden;       /* that path leads into the mount */
     bool is_to_end;       /* a signal has asked for the unmount */
-    uint64_t patience_ms; /* U5 */
+    bool may_lose;        /* that signal was SIGQUIT */
+    bool stays;           /* U7 */
+    bool has_refused;     /* U6 */
+    uint64_t patience_ms; /* U6 */
+    uint64_t away_ms;     /* how long programs have been without a daemon */
     uint32_t failures;    /* in a row */
-    uint64_t failing_since_ms;
     uint64_t end_ms; /* when it stops trying for a mount that is ending; UINT64_MAX: it is not */
     uint32_t trial_crashes;
     int proven_fd; /* the last program that has passed its trial */
@@ -203,17 +220,47 @@ static uint32_t pass_fd(const char **argv, uint32_t count, const char *option, i
     _exit(EX_OSERR);
 }
 
-/* The number of a signal, or -1 if none has come. */
-static int await_signal(const struct keeper *keeper, uint64_t ms)
+static bool refuses(const struct keeper *keeper)
 {
+    return keeper->away_ms >= keeper->patience_ms || keeper->stays;
+}
+
+/* U6. Act for the daemon, and wait for a moment. */
+static void deputize(struct keeper *keeper, uint64_t ms)
+{
+    const uint64_t begun_ms = process_now_ms();
+    if (refuses(keeper) && !keeper->has_refused && !keeper->stays)
+        log_error("keeper-refuse", "path=%s effect=\"calls fail until a daemon starts\"",
+                  keeper->serve->path);
+    keeper->has_refused = refuses(keeper);
+    const bool reads = (keeper->away_ms >= DEPUTY_MS || refuses(keeper)) &&
+                       fuse_deputy_act(keeper->deputy, linux_now_ns(), refuses(keeper));
+    struct pollfd events[] = {{.fd = keeper->signals_fd, .events = POLLIN},
+                              {.fd = keeper->socket, .events = POLLIN},
+                              {.fd = reads ? keeper->fds.devices[0] : -1, .events = POLLIN}};
+    (void)poll(events, ARRAY_COUNT(events), (int)MIN(ms, DEPUTY_STEP_MS)); /* the caller looks */
+    keeper->away_ms += MIN(process_now_ms() - begun_ms, DEPUTY_MS); /* it may have been frozen */
+}
+
+/* Wait for ms at most, or for ever. is_away: no daemon serves. Returns the number of a signal, or
+ * -1 if none has come. */
+static int await_signal(struct keeper *keeper, uint64_t ms, bool is_away)
+{
+    if (is_away) {
+        deputize(keeper, ms);
+        ms = 0;
+    }
     const struct timespec duration = {(time_t)(ms / 1000), (long)(ms % 1000) * 1000000};
-    return sigtimedwait(&keeper->signals, NULL, &duration);
+    int signo = sigtimedwait(&keeper->signals, NULL, ms == UINT64_MAX ? NULL : &duration);
+    keeper->may_lose |= signo == SIGQUIT;
+    signo = signo == SIGQUIT ? SIGTERM : signo;
+    keeper->is_to_end |= signo == SIGTERM || signo == SIGINT;
+    return signo;
 }
 
 /* Call it each PING_MS of a trial. It kills a daemon that hangs. */
 static void ping(struct keeper *keeper, int pid, struct life *life)
 {
-    fuse_keep_hear(keeper->socket, &keeper->fds, &life->served);
     life->hung = life->served ? life->answers && life->pings >= PINGS_MAX : life->ms >= START_MS;
     life->pings++;
     kill(pid, life->hung ? SIGKILL : MOUNT_PING_SIGNAL);
@@ -248,12 +295,14 @@ static uint64_t look(struct keeper *keeper, int pid, struct life *life)
         ping(keeper, pid, life);
         return life->ms + PING_MS;
     }
-    if (life->ms < START_MS)
-        return START_MS;
-    fuse_keep_hear(keeper->socket, &keeper->fds, &life->served);
     if (life->served)
         return UINT64_MAX;
-    life->hung = is_ending(keeper) || life->ms >= MIN(keeper->patience_ms / 2, SLOW_START_MS);
+    if (life->ms < START_MS)
+        return START_MS;
+    const bool is_urgent = is_ending(keeper)
+                               ? !keeper->stays || keeper->may_lose
+                               : !refuses(keeper) && life->ms >= keeper->patience_ms / 2;
+    life->hung = is_urgent || life->ms >= SLOW_START_MS;
     if (life->hung)
         kill(pid, SIGKILL);
     return life->ms + PING_MS;
@@ -266,10 +315,10 @@ static void watch(struct keeper *keeper, int pid, struct life *life)
     for (uint64_t look_ms = 0;;) {
         if (life->ms >= look_ms)
             look_ms = look(keeper, pid, life);
-        const int signo = look_ms < UINT64_MAX ? await_signal(keeper, look_ms - life->ms)
-                                               : sigwaitinfo(&keeper->signals, NULL);
+        const int signo = await_signal(keeper, look_ms < UINT64_MAX ? look_ms - life->ms : look_ms,
+                                       keeper->ready && !life->served);
         life->ms = process_now_ms() - begun_ms;
-        keeper->is_to_end |= signo == SIGTERM || signo == SIGINT;
+        fuse_keep_hear(keeper->socket, &keeper->fds, &life->served);
         if (waitpid(pid, &life->status, WNOHANG) == pid)
             break;
         if (signo == MOUNT_PING_SIGNAL) {
@@ -287,8 +336,12 @@ static void watch(struct keeper *keeper, int pid, struct life *life)
 /* Wait before the next start. An end that is asked for needs no daemon. */
 static void pause_ms(struct keeper *keeper, uint64_t ms)
 {
-    const int signo = await_signal(keeper, ms);
-    keeper->is_to_end |= signo == SIGTERM || signo == SIGINT;
+    const uint64_t end_ms = process_now_ms() + ms;
+    for (uint64_t now_ms = end_ms - ms; await_signal(keeper, end_ms - now_ms, true) < 0;) {
+        now_ms = process_now_ms();
+        if (now_ms >= end_ms)
+            break;
+    }
     if (keeper->is_to_end && !is_unmounted(keeper))
         (void)!fuse_front_unmount(keeper->serve->path, keeper->fds.device_number);
 }
@@ -311,7 +364,13 @@ static int end_mount(const struct keeper *keeper)
 
 static int give_up(const struct keeper *keeper, const char *why)
 {
+    char unsent[MOUNT_UNSENT_TEXT] = "";
     const int result = end_mount(keeper);
+    if (keeper->ready)
+        mount_unsent_print(fuse_deputy_unsent(keeper->deputy), unsent);
+    if (unsent[0])
+        log_error("mount-lost", "path=%s lost=\"%s\" why=\"no daemon has sent them\"",
+                  keeper->serve->path, unsent);
     log_error("keeper-end", "path=%s why=\"%s\" unmount=%s effect=\"files there cannot be used\"",
               keeper->serve->path, why, result < 0 ? error_name(result) : "done");
     return EX_SOFTWARE;
@@ -366,19 +425,42 @@ static void try_anew(struct keeper *keeper)
     keeper->trial_crashes = 0;
 }
 
+/* U7. Of a mount that has had its last tries. */
+static bool must_stay(struct keeper *keeper)
+{
+    char unsent[MOUNT_UNSENT_TEXT];
+    mount_unsent_print(fuse_deputy_unsent(keeper->deputy), unsent);
+    if (keeper->may_lose || !unsent[0])
+        return false;
+    if (!keeper->stays)
+        log_error("keeper-unsent",
+                  "path=%s unsent=\"%s\" effect=\"the keeper stays until a daemon sends them\" "
+                  "fix=\"let it start one; kill -QUIT %d loses them\"",
+                  keeper->serve->path, unsent, keeper->pid);
+    keeper->stays = true;
+    return true;
+}
+
+/* U6. Where the keeper cannot answer, the kernel does so after a forced unmount. False: programs
+ * would hang for as long as the keeper has the device. */
+static bool frees_programs(const struct keeper *keeper)
+{
+    if (!refuses(keeper) || fuse_deputy_can_act(keeper->deputy))
+        return true;
+    return end_mount(keeper) == 0 && is_unmounted(keeper);
+}
+
 /* U5. A start that began ms ago has failed. Returns an exit code, or -1: start the next one. */
 static int fail(struct keeper *keeper, uint64_t ms)
 {
     const uint64_t now_ms = process_now_ms();
-    if (keeper->failures++ == 0)
-        keeper->failing_since_ms = now_ms - ms;
-    const uint64_t waited_ms = now_ms - keeper->failing_since_ms;
-    const bool is_first = keeper->failures == 1; /* the keeper may have been frozen meanwhile */
+    const bool is_first = keeper->failures++ == 0;
     if (is_ending(keeper) && keeper->end_ms == UINT64_MAX)
         keeper->end_ms = now_ms - ms + END_MS;
-    if (now_ms >= keeper->end_ms || (waited_ms >= keeper->patience_ms && !is_first))
+    if ((now_ms >= keeper->end_ms && !must_stay(keeper)) || !frees_programs(keeper))
         return give_up(keeper, "no daemon goes on");
-    pause_ms(keeper, is_first || ms >= START_MS ? 0 : MIN(waited_ms + PAUSE_MIN_MS, PAUSE_MAX_MS));
+    pause_ms(keeper,
+             is_first || ms >= START_MS ? 0 : MIN(keeper->away_ms + PAUSE_MIN_MS, PAUSE_MAX_MS));
     return -1;
 }
 
@@ -386,7 +468,7 @@ static int fail_to_start(struct keeper *keeper, const char *why, uint64_t ms)
 {
     if (!keeper->ready)
         return give_up(keeper, why);
-    log_warn("keeper-start", "path=%s why=\"%s\" effect=\"programs wait\"", keeper->serve->path,
+    log_warn("keeper-start", "path=%s why=\"%s\" effect=\"it is tried again\"", keeper->serve->path,
              why);
     try_anew(keeper); /* U2: the new program is not to blame */
     return fail(keeper, ms);
@@ -398,8 +480,10 @@ static int judge(struct keeper *keeper, const struct life *life)
     const int status = life->status, code = WIFEXITED(status) ? WEXITSTATUS(status) : -1;
     const bool is_short = !life->served || life->ms < SHORT_LIFE_MS;
     const char *why = life->trial_fd >= 0 ? trial_end(keeper, life) : NULL;
-    if (!is_short)
+    if (!is_short) {
         keeper->failures = 0;
+        keeper->away_ms = 0;
+    }
     if (why) {
         log_warn("keeper-version",
                  "program=%s why=\"%s\" effect=\"the mount stays with its old version\"",
@@ -490,8 +574,13 @@ static int keeper_open(struct keeper *keeper)
     sigaddset(&keeper->signals, SIGCHLD);
     sigaddset(&keeper->signals, SIGTERM);
     sigaddset(&keeper->signals, SIGINT);
+    sigaddset(&keeper->signals, SIGQUIT);
     sigaddset(&keeper->signals, SIGUSR2);
     sigaddset(&keeper->signals, MOUNT_PING_SIGNAL);
+    keeper->deputy = fuse_deputy_new(&keeper->fds);
+    keeper->signals_fd = signalfd(-1, &keeper->signals, SFD_CLOEXEC);
+    if (keeper->signals_fd < 0)
+        return -errno;
     return sigprocmask(SIG_BLOCK, &keeper->signals, NULL) < 0 ? -errno : 0; /* U3 */
 }
 
@@ -503,10 +592,8 @@ static const char *no_process_text(int error)
 int keeper_run(const struct mount_serve *serve, uint64_t patience_ms)
 {
     struct mount_serve own = *serve;
-    struct keeper keeper = {.pid = getpid(),
-                            .serve = &own,
-                            .end_ms = UINT64_MAX,
-                            .patience_ms = MAX(patience_ms, PATIENCE_MIN_MS)};
+    struct keeper keeper = {
+        .pid = getpid(), .serve = &own, .end_ms = UINT64_MAX, .patience_ms = patience_ms};
     program_log_start();
     const int result = keeper_open(&keeper);
     int exit_code = result < 0 ? give_up(&keeper, error_text(result)) : -1;

@@ -5,7 +5,7 @@
 #include "cmd/mount_serve.h"
 
 /* Serve a mount by daemons, one after the other, until it is unmounted (theory in keeper.c).
- * patience_ms: how long daemons may fail to start; UINT64_MAX: for ever. Returns an exit code. */
+ * patience_ms: how long programs wait for a daemon; UINT64_MAX: for ever. Returns an exit code. */
 int keeper_run(const struct mount_serve *serve, uint64_t patience_ms);
 
 /* For the daemon, the value of --keeper. 0 or -EINVAL. */

@@ -196,7 +196,7 @@ static int ask(const char *path, char *text, size_t text_bytes, struct mount_ask
         return -errno;
     ssize_t bytes =
         getxattr(report_text("/proc/self/fd/%d", fd), FUSE_DESCRIPTION, text, text_bytes - 1);
-    result = bytes < 0 ? -errno : 0;
+    result = bytes >= 0 ? 0 : errno == EIO ? -ETIMEDOUT : -errno; /* EIO is the keeper's */
     close(fd);
     text[MAX(bytes, (ssize_t)0)] = '\0';
     return result;

@@ -134,15 +134,18 @@ static const char *mount_name(const char *path)
     return report_text("%s:%s", host, path);
 }
 
-/* So that df has an answer even if all servers fail before it is first asked. */
+/* So that df and umount have an answer even if all servers or daemons fail before they ask. */
 static may_yield void figures_fiber(void *arg)
 {
-    struct client *client = arg;
+    const struct serving *serving = arg;
+    struct client *client = serving->client;
     struct wire_statfs statfs;
     struct wire_attr attr;
     if (client_statfs(client, &statfs) < 0 ||
         client_getattr(client, NULL, client_root(client), &attr) < 0)
         log_debug("mount-figures", "effect=\"df has none before servers answer\"");
+    else
+        fuse_keep_root(serving->keep, &attr, &statfs);
 }
 
 /* A later process finds it in what this one keeps. */
@@ -225,7 +228,7 @@ static may_yield int serve_fiber(void *context)
         fuse_options.flags |= MS_RDONLY; /* programs hear of it at once, as of any such mount */
     serving->monitor =
         monitor_mount(serving->keep, serving->serve->path, &serving->options.metrics);
-    fiber_spawn("mount-figures", figures_fiber, client);
+    fiber_spawn("mount-figures", figures_fiber, serving);
     heap_watch();
     return fuse_front_run(client, &fuse_options);
 }
@@ -233,7 +236,7 @@ static may_yield int serve_fiber(void *context)
 static void tell_loss(const struct serving *serving)
 {
     char unsent[MOUNT_UNSENT_TEXT];
-    mount_unsent_print(serving->kept, unsent);
+    mount_unsent_print(kept_unsent(serving->kept), unsent);
     if (unsent[0] && !mount_cache_keeps())
         log_error("mount-lost", "path=%s lost=\"%s\" why=\"no server has taken them in time\"",
                   serving->serve->path, unsent);
@@ -296,6 +299,10 @@ int mount_serve(const struct mount_serve *serve)
         return result == 0 ? EX_OK : EX_TEMPFAIL;
     if (!why)
         why = why_not(result);
+    if (serve->fds.device_count > 0) { /* the mount lives on, and its keeper tries again */
+        log_error("keeper-start", "path=%s why=\"%s\"", serve->path, why);
+        return EX_UNAVAILABLE;
+    }
     process_ready_say(serving.ready_fd, why);
     return report_error(
         EX_UNAVAILABLE,

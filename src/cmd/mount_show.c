@@ -65,9 +65,8 @@ static void add_options(char *text, const struct client_options *options)
             seconds(options->io_timeout_ns));
 }
 
-void mount_unsent_print(const struct client_kept *kept, char text[MOUNT_UNSENT_TEXT])
+void mount_unsent_print(struct kept_unsent unsent, char text[MOUNT_UNSENT_TEXT])
 {
-    const struct kept_unsent unsent = kept_unsent(kept);
     text[0] = '\0';
     if (unsent.any)
         snprintf(text, MOUNT_UNSENT_TEXT, "%llu bytes of writes%s",
@@ -78,7 +77,7 @@ void mount_unsent_print(const struct client_kept *kept, char text[MOUNT_UNSENT_T
 static void add_unsent(char *text, const struct client *client)
 {
     char unsent[MOUNT_UNSENT_TEXT];
-    mount_unsent_print(client_kept(client), unsent);
+    mount_unsent_print(kept_unsent(client_kept(client)), unsent);
     if (unsent[0] && mount_cache_keeps())
         add(text, "cache_dir", "has %s that are not sent", unsent);
     else if (unsent[0])
@@ -220,13 +219,13 @@ int mount_unheard(const char *what, const char *path, int result)
                                     "cfs:/PATH"});
     return report_error(
         EX_UNAVAILABLE,
-        &(struct report){.what = what,
-                         .where = path,
-                         .why = hangs ? "the process of this mount does not answer"
-                                      : "the process of this mount has ended",
-                         .fix = hangs
-                                    ? "is it stopped? ps -C claudefs -o pid,stat,args"
-                                    : "mount it again: claudefs mount removes what is left of it"});
+        &(struct report){
+            .what = what,
+            .where = path,
+            .why = hangs ? "the process of this mount does not answer"
+                         : "the process of this mount has ended",
+            .fix = hangs ? "is it stopped, or can it not start? ps -C claudefs -o pid,stat,args"
+                         : "mount it again: claudefs mount removes what is left of it"});
 }
 
 int mount_show(const char *path)

@@ -5,13 +5,14 @@
 /* claudefs mount --show: the mount's process writes the text, the command fetches and prints it. */
 
 #include "client/client.h"
+#include "client/kept.h"
 #include "cmd/mount_serve.h"
 #include "front/fuse/fuse.h"
 #include "session/session.h"
 
 /* What the mount has yet to send, in words; "" if there is nothing. */
 enum { MOUNT_UNSENT_TEXT = 80 };
-void mount_unsent_print(const struct client_kept *kept, char text[MOUNT_UNSENT_TEXT]);
+void mount_unsent_print(struct kept_unsent unsent, char text[MOUNT_UNSENT_TEXT]);
 
 /* Write what is in force: less than FUSE_DESCRIPTION_MAX bytes, ended by a zero. known: the
  * servers that commands are to ask. */

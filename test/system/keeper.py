@@ -16,6 +16,7 @@ import shutil
 import signal
 import struct
 import subprocess
+import threading
 import time
 
 import cluster
@@ -490,7 +491,10 @@ def gives_up_elsewhere(demo):
         try:
             run("umount", old)
             with demo.second_mount(name="taken"):
-                hopeless(new, keeper)
+                starve(keeper)
+                os.kill(keeper, signal.SIGTERM)
+                wait_for(lambda: start_ticks(keeper) is None, 20, "the keeper to give up after SIGTERM")
+                check(not os.path.ismount(new), "the dead mount is gone")
                 check("hopeless" in os.listdir(old), "the other mount stays")
         finally:
             run("umount", "-l", new, ok=None)
@@ -557,7 +561,7 @@ def starved(demo):
     """Daemons cannot start for a while."""
     with unsent(demo, "starved", "rw") as keeper:
         limits = starve(keeper)
-        wait_for(lambda: cluster.read_text(f"{demo.dir}/starved.log").count("keeper-start") >= 3, 10, "three vain starts")
+        wait_for(lambda: cluster.read_text(f"{demo.dir}/starved.log").count("it is tried again") >= 3, 10, "three vain starts")
         resource.prlimit(keeper, resource.RLIMIT_AS, limits)
 
 
@@ -632,27 +636,6 @@ def gives_up_below(demo):
             run("umount", "-l", below, ok=None)
 
 
-def start_hangs(demo):
-    """Each next daemon opens a FIFO that nobody writes. Programs get errors in the end."""
-    mnt, fifo = f"{demo.base}/hanging", f"{demo.scratch}/fifo"
-    os.mkdir(mnt)
-    run(CLAUDEFS, "mount", demo.status()["nodes"][0]["addr"], mnt, "-o", "io_timeout=2", "--pid-file", f"{mnt}.pid",
-        env={**os.environ, "OPENSSL_CONF": fifo})
-    keeper = demo.keeper_pid("hanging")
-    top = os.open(mnt, os.O_PATH)
-    try:
-        os.mkfifo(fifo)
-        os.kill(cluster.child(keeper), signal.SIGKILL)
-        making = subprocess.Popen(["mkdir", f"/proc/self/fd/{top}/never"], pass_fds=[top], stderr=subprocess.DEVNULL)
-        wait_for(lambda: start_ticks(keeper) is None and making.poll() is not None, 30, "the keeper to give up")
-        check(making.returncode != 0, "a call that has waited fails")
-    finally:
-        os.close(top)
-        run("umount", "-f", "-l", mnt, ok=None)
-        if start_ticks(keeper) is not None:
-            os.killpg(keeper, signal.SIGKILL)
-
-
 def number_taken(demo):
     """SIGTERM comes for a mount that has ended, and the next mount has got its device number."""
     with demo.second_mount(name="again") as mnt:
@@ -720,20 +703,27 @@ def without_first_server(demo):
 
 
 def hopeless(mnt, keeper):
-    """Daemons that die at once, again and again: programs get errors in the end."""
-    file = os.open(os.path.join(mnt, "hopeless"), os.O_RDONLY)
-    while start_ticks(keeper) is not None:
+    """Daemons that die at once, again and again: programs get errors in the end. Their files outlast that."""
+    def fails():
         try:
-            os.kill(cluster.child(keeper), signal.SIGKILL)
-        except (cluster.Failure, FileNotFoundError, ProcessLookupError):
-            time.sleep(0.01)  # the next one is yet to come
-    for call in (os.fstat, lambda fd: os.read(fd, 1), os.close):
-        try:
-            call(file)
-            raise cluster.Failure("a file of a dead mount can be used")
+            os.fsync(file)
+            return False
         except OSError as error:
-            check(error.errno in (errno.ENOTCONN, errno.ECONNABORTED), f"the error is {error}")
-    check(not os.path.ismount(mnt), "the dead mount is gone")
+            check(error.errno == errno.EIO, f"the error is {error}")
+            return True
+
+    def kill():
+        while not over.wait(0.01):
+            with contextlib.suppress(cluster.Failure, FileNotFoundError, ProcessLookupError):  # the next one is yet to come
+                os.kill(cluster.child(keeper), signal.SIGKILL)
+    file, over = os.open(os.path.join(mnt, "hopeless"), os.O_RDONLY), threading.Event()
+    (killer := threading.Thread(target=kill, daemon=True)).start()
+    wait_for(fails, 30, "a call to fail")
+    over.set()
+    killer.join()
+    wait_for(lambda: not fails(), 20, "a daemon to serve")
+    check(os.read(file, MIB) == b"x" * 30000, "the open file goes on")
+    os.close(file)
 
 
 def sleeps(keeper, mnt):
@@ -749,8 +739,7 @@ def test():
     cluster.put(os.path.join(demo.mnt, "hopeless"), b"x" * 30000)
     top = os.path.join(demo.mnt, "load")  # the hopeless mount has no lease there
     os.mkdir(top)
-    with demo.second_mount("io_timeout=2") as other, meanwhile(hopeless, other, demo.keeper_pid("other")), \
-            meanwhile(start_hangs, demo):
+    with demo.second_mount("io_timeout=2") as other, meanwhile(hopeless, other, demo.keeper_pid("other")):
         load(demo, top)
     two_mounts(demo)
     with demo.second_mount("nodelegate", name="plain") as plain:

@@ -334,13 +334,17 @@ static void request_begin(struct fuse_front *front, struct buf *own, bool again)
     }
     client_patience_init(&request->patience);
     fuse_silence_watch(front);
+    /* V3 in deputy.c: its program has gone on, and may close the file or lock it again. */
+    const bool is_late = row->deputy == KEEP_OWED && !fuse_is_release(request->head.opcode);
+    if (is_late)
+        note_outrun(request);
     if (row->interrupted)
         interrupt(request);
     if (waits(request)) {
         fiber_spawn("fuse-waiting", waiting_fiber, request);
         return;
     }
-    if (front->serving >= FUSE_SERVING_MAX && !fuse_is_of_df(request)) {
+    if (front->serving >= FUSE_SERVING_MAX && !fuse_is_of_df(request) && !is_late) {
         list_push_back(&front->waiting, &request->waiting);
         return;
     }
@@ -373,9 +377,12 @@ void fuse_request_again(struct fuse_front *front, struct buf *buf)
     struct fuse_channel channel = {.front = front, .device = front->devices[row->channel]};
     struct fuse_in_header head;
     memcpy(&head, buf->data, sizeof head);
-    /* Counted twice, it would take a node away that the kernel still has. */
     const bool forgets = head.opcode == FUSE_FORGET || head.opcode == FUSE_BATCH_FORGET;
-    if (forgets || request_find(front, head.unique) || done_at_once(&channel, buf, head.len)) {
+    const bool is_owed = row->deputy == KEEP_OWED;
+    if (forgets) /* counted twice, it would take a node away that the kernel still has */
+        row->deputy = KEEP_ANSWERED;
+    if ((forgets && !is_owed) || request_find(front, head.unique) ||
+        done_at_once(&channel, buf, head.len)) {
         fuse_keep_answered(buf);
         buf_put(buf);
         return;
@@ -387,6 +394,11 @@ void fuse_request_again(struct fuse_front *front, struct buf *buf)
             fuse_keep_answered(large);
             buf_put(large);
         }
+    } else if (is_owed) { /* nothing may hold it back or end it, and its thread is elsewhere */
+        row->begun_ns = env_now_ns();
+        row->since_ns = 0;
+        row->interrupted = 0;
+        memset(buf->data + offsetof(struct fuse_in_header, pid), 0, sizeof head.pid);
     } else if (row->answer == 0 && is_over(channel.device, head.unique)) {
         row->answer = 1; /* M10 in keep.c */
     }
@@ -685,6 +697,7 @@ static may_yield void front_start(struct fuse_front *front)
 static may_yield void front_resume(struct fuse_front *front)
 {
     struct fuse_keep *keep = front->options.keep;
+    fuse_keep_claim(keep);
     front->started = keep->memory->started;
     front->features = keep->memory->features;
     front->direct_maps = keep->memory->direct_maps;

@@ -56,6 +56,9 @@ const struct fuse_features *fuse_keep_features(const struct fuse_keep *keep);
 /* The minor device number of the mount; the major one is 0. 0 before it is made, and when it has
  * ended: Linux gives the number to the next mount then. */
 uint32_t fuse_keep_device(const struct fuse_keep *keep);
+/* The keeper is to say this of the root, unless a daemon has told the kernel something else. */
+void fuse_keep_root(struct fuse_keep *keep, const struct wire_attr *attr,
+                    const struct wire_statfs *statfs);
 /* Does it continue an earlier daemon's mount? */
 bool fuse_keep_serves(const struct fuse_keep *keep);
 /* Have fuse_front_run return soon, without an unmount: another daemon is to go on. For signal

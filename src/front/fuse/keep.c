@@ -46,6 +46,8 @@
  * The kernel decides how many inodes it has (inodes.c). So the memory file grows for their rows, by
  * *annexes* behind struct keep_memory. Its size says how many there are.
  *
+ * While no daemon can start, the keeper puts requests into these buffers, too (deputy.c).
+ *
  * A noted answer that was written to the device just before the death is written again. The kernel
  * says ENOENT then, because nobody waits for it.
  *
@@ -215,6 +217,7 @@ struct buf *fuse_keep_expect(struct fuse_keep *keep, uint32_t channel)
     row->crashes = 0;
     row->interrupted = 0;
     row->answer = 0;
+    row->deputy = KEEP_UNANSWERED;
     kept_work_clear(fuse_keep_work(buf));
     publish(&row->state, KEEP_READING);
     return buf;
@@ -244,6 +247,7 @@ struct buf *fuse_keep_take(struct fuse_keep *keep, struct buf **buf, uint32_t co
     row->crashes = 0;
     row->interrupted = 0;
     row->answer = 0;
+    row->deputy = KEEP_UNANSWERED;
     publish(&row->state, KEEP_REQUEST);
     if (small)
         fuse_keep_empty(large); /* M2 */
@@ -361,10 +365,14 @@ static bool buffer_recover(struct keep_memory *memory, uint32_t number)
     return false;
 }
 
-static void buffers_init(struct fuse_keep *keep)
+void fuse_keep_claim(struct fuse_keep *keep)
 {
     struct keep_memory *memory = keep->memory;
     bool is_new = memory->client.life == 1;
+    /* V1 in deputy.c. A daemon that cannot have the lock must not serve. */
+    while (fuse_keep_serves(keep) &&
+           fcntl(keep->file, F_SETLKW, &(struct flock){.l_type = F_WRLCK}) < 0)
+        assert(errno == EINTR);
     keep->bufs = mem_zalloc(KEEP_REQUESTS * sizeof keep->bufs[0]);
     stock_init(&keep->large, KEEP_LARGE_COUNT);
     stock_init(&keep->small, KEEP_SMALL_COUNT);
@@ -441,7 +449,8 @@ int fuse_keep_open(const struct fuse_keep_fds *fds, struct fuse_keep **ret_keep)
     keep->crashed = fds->crashed;
     keep->device_count = fds->device_count;
     memcpy(keep->devices, fds->devices, sizeof keep->devices);
-    buffers_init(keep);
+    if (!fuse_keep_serves(keep))
+        fuse_keep_claim(keep);
     *ret_keep = keep;
     return 0;
 }

@@ -22,13 +22,20 @@ enum {
     KEEP_CLOSED = 1024,   /* more than a client has to tell, unless a group is silent */
     KEEP_CRASHES_MAX = 3, /* then a request is answered with EIO */
     KEEP_WRITTEN = 4096,  /* above all errors */
-    KEEP_VERSION = 17,    /* of these structs: +1 with each change of a field */
+    KEEP_VERSION = 18,    /* of these structs: +1 with each change of a field */
 };
 
 enum keep_state {
     KEEP_FREE,
     KEEP_READING, /* the device is read into it: a request is there if the header says so */
     KEEP_REQUEST, /* not answered yet */
+};
+
+/* What the keeper has done with a request (deputy.c). */
+enum keep_deputy {
+    KEEP_UNANSWERED,
+    KEEP_ANSWERED,
+    KEEP_OWED, /* answered, and still to be served */
 };
 
 /* What is in the buffer of the same number. */
@@ -39,6 +46,8 @@ struct keep_request {
     uint32_t crashes; /* of daemons, while it was under way */
     uint32_t interrupted;
     uint32_t answer; /* 1 + errno, or KEEP_WRITTEN + bytes, if it is nothing else; 0: not known */
+    uint32_t deputy; /* enum keep_deputy */
+    uint32_t zero;
     uint64_t begun_ns;
     uint64_t since_ns; /* as in struct fuse_request; 0: no daemon has begun to serve it */
 };
@@ -51,6 +60,12 @@ struct keep_file {
     uint32_t open_flags; /* and what was answered */
     uint32_t sync;       /* as in struct fuse_handle */
     struct client_opened opened;
+};
+
+/* The last answers to what umount asks for. The keeper repeats them (deputy.c). */
+struct keep_root {
+    struct fuse_attr attr;          /* mode 0: there is none */
+    struct fuse_statfs_out figures; /* bsize 0: the same */
 };
 
 struct keep_memory {
@@ -67,6 +82,7 @@ struct keep_memory {
     uint32_t inodes_top;            /* no row beyond was ever used */
     uint32_t sures_top;             /* the same */
     uint32_t sures_overflow;        /* a daemon had further rows in its heap */
+    struct keep_root root;
     struct fuse_threads threads;
     struct fuse_waits waits;
     struct fuse_features features;
@@ -103,6 +119,9 @@ struct fuse_keep {
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
+/* Take the buffers over from the keeper and earlier daemons. If the daemon continues a mount, call
+ * it just before it serves. Else fuse_keep_open has done it. */
+void fuse_keep_claim(struct fuse_keep *keep);
 /* An empty buffer for the next read of a channel's device. NULL: all are in use. */
 struct buf *fuse_keep_expect(struct fuse_keep *keep, uint32_t channel);
 /* A request of count bytes has come into *buf. Returns the buffer that holds it until it is

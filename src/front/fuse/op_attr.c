@@ -13,6 +13,7 @@
 #include "base/mem.h"
 #include "client/client_quota.h"
 #include "format/metric.h"
+#include "front/fuse/shown_ino.h"
 #include "front/fuse/metrics.h"
 #include "front/fuse/owner.h"
 #include "front/fuse/tail.h"
@@ -401,6 +402,20 @@ int fuse_op_setattr(struct fuse_request *request)
     return result;
 }
 
+static struct fuse_statfs_out figures_of(const struct wire_statfs *statfs, uint64_t inodes)
+{
+    return (struct fuse_statfs_out){
+        .blocks = statfs->size_bytes / 4096,
+        .bfree = statfs->free_bytes / 4096,
+        .bavail = statfs->free_bytes / 4096,
+        .files = MAX(statfs->inodes_max, inodes),
+        .ffree = statfs->inodes_max - MIN(statfs->inodes_max, inodes),
+        .bsize = 4096,
+        .frsize = 4096,
+        .namelen = META_NAME_MAX,
+    };
+}
+
 int fuse_op_statfs(struct fuse_request *request)
 {
     struct wire_statfs statfs;
@@ -410,17 +425,22 @@ int fuse_op_statfs(struct fuse_request *request)
     uint64_t inodes = client_count_inodes(request->front->client);
     client_statfs_limit(request->front->client, &request->cred, request->head.nodeid, &statfs,
                         &inodes);
-    struct fuse_statfs_out out = {
-        .blocks = statfs.size_bytes / 4096,
-        .bfree = statfs.free_bytes / 4096,
-        .bavail = statfs.free_bytes / 4096,
-        .files = MAX(statfs.inodes_max, inodes),
-        .ffree = statfs.inodes_max - MIN(statfs.inodes_max, inodes),
-        .bsize = 4096,
-        .frsize = 4096,
-        .namelen = META_NAME_MAX,
-    };
+    const struct fuse_statfs_out out = figures_of(&statfs, inodes);
+    if (request->head.nodeid == client_root(request->front->client))
+        request->front->options.keep->memory->root.figures = out;
     return fuse_reply(request, &out, sizeof out);
+}
+
+void fuse_keep_root(struct fuse_keep *keep, const struct wire_attr *attr,
+                    const struct wire_statfs *statfs)
+{
+    struct keep_root *root = &keep->memory->root;
+    if (root->figures.bsize == 0)
+        root->figures = figures_of(statfs, statfs->inodes);
+    if (root->attr.mode != 0 || !keep->front)
+        return;
+    fuse_attr_encode(attr, &root->attr);
+    root->attr.ino = fuse_shown_ino(keep->front, attr->ino);
 }
 
 /* ---- extended attributes ----------------------------------------------------------------- */

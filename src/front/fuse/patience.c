@@ -90,8 +90,7 @@ static uint64_t since_ns(const struct fuse_request *request, const struct fuse_w
 bool fuse_may_be_background(const struct fuse_request *request)
 {
     const uint32_t opcode = request->head.opcode;
-    return opcode == FUSE_READ || opcode == FUSE_WRITE || opcode == FUSE_RELEASE ||
-           opcode == FUSE_RELEASEDIR;
+    return opcode == FUSE_READ || opcode == FUSE_WRITE || fuse_is_release(opcode);
 }
 
 bool fuse_is_writeback(const struct fuse_request *request)

@@ -7,6 +7,10 @@
 /* Around the work on a request, in its fiber. */
 may_yield void fuse_patience_begin(struct fuse_request *request);
 may_yield void fuse_patience_end(struct fuse_request *request);
+static inline bool fuse_is_release(uint32_t opcode)
+{
+    return opcode == FUSE_RELEASE || opcode == FUSE_RELEASEDIR;
+}
 /* May the kernel count it among its FUSE_BACKGROUND_MAX? */
 bool fuse_may_be_background(const struct fuse_request *request);
 /* Is it a WRITE of what was stored into a mapping? Ask before its arguments are taken. */

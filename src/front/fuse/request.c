@@ -357,5 +357,7 @@ void fuse_attr_out_encode(struct fuse_request *request, const struct wire_attr *
     fuse_sure_told(request, request->node, attr, 0);
     fuse_attr_encode(attr, &ret_attr->attr);
     ret_attr->attr.ino = fuse_shown_ino(request->front, attr->ino);
+    if (attr->ino == client_root(client))
+        request->front->options.keep->memory->root.attr = ret_attr->attr;
     (void)client_told(client, attr, request->begun_ns);
 }

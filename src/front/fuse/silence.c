@@ -99,8 +99,7 @@ void fuse_silence_resume(struct fuse_front *front)
 /* S4, S7 */
 static bool waits_anew(const struct fuse_request *request)
 {
-    const uint32_t opcode = request->head.opcode;
-    return opcode == FUSE_RELEASE || opcode == FUSE_RELEASEDIR || fuse_is_of_df(request);
+    return fuse_is_release(request->head.opcode) || fuse_is_of_df(request);
 }
 
 void fuse_silence_before_df(struct fuse_front *front)

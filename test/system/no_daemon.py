@@ -1,0 +1,213 @@
+# SPDX-License-Identifier: MIT
+"""No daemon of a mount can start. Its keeper keeps what was written, and no program hangs (front/fuse/deputy.c)."""
+import concurrent.futures
+import contextlib
+import ctypes
+import errno
+import fcntl
+import multiprocessing
+import os
+import re
+import resource
+import signal
+import time
+
+import cluster
+import forks
+from cluster import CLAUDEFS, Cluster, check, note, run, start_ticks, wait_for
+
+IO_TIMEOUT = 3
+SLACK = 1.5  # of a busy machine
+END = 5      # umount
+MIB = 1 << 20
+DATA = os.urandom(100000)
+SERVERS = multiprocessing.Lock()  # of the scene that stops them
+
+
+class Mount:
+    """It has a file open."""
+
+    def __init__(self, demo, name, options, env=None):
+        self.demo, self.name, self.path, self.log = demo, name, f"{demo.base}/{name}", f"{demo.dir}/{name}.log"
+        os.mkdir(self.path)
+        run(CLAUDEFS, "mount", demo.status()["nodes"][0]["addr"], self.path, "-o", options, "--log", self.log,
+            "--pid-file", f"{self.path}.pid", env={**os.environ, **(env or {})})
+        self.keeper = demo.keeper_pid(name)
+        self.limits = resource.prlimit(self.keeper, resource.RLIMIT_AS)
+        self.file = self.open("file")
+
+    def open(self, name):
+        return os.open(f"{self.path}/{self.name}-{name}", os.O_CREAT | os.O_RDWR)
+
+    def starve(self):
+        """The next daemons lack memory."""
+        resource.prlimit(self.keeper, resource.RLIMIT_AS, (64 * MIB, self.limits[1]))
+
+    def feed(self):
+        resource.prlimit(self.keeper, resource.RLIMIT_AS, self.limits)
+
+    def kill_with_unsent(self, closes=False):
+        """The daemon dies with bytes that no server has."""
+        os.write(self.file, DATA)
+        os.fsync(self.file)
+        daemon = cluster.child(self.keeper)
+        with SERVERS, contextlib.ExitStack() as stops:
+            os.write(self.file, DATA)  # the lease is fresh now
+            for pid in self.demo.pids(mount=False):
+                os.kill(pid, signal.SIGSTOP)
+                stops.callback(os.kill, pid, signal.SIGCONT)
+            os.write(self.file, DATA)
+            if closes:
+                os.close(self.file)
+            os.kill(daemon, signal.SIGKILL)
+            self.killed = time.monotonic()
+
+    def await_log(self, code):
+        wait_for(lambda: code in cluster.read_text(self.log), 20, f"{self.name}: {code} in the log", step=0.1)
+
+    def await_end(self):
+        wait_for(lambda: start_ticks(self.keeper) is None, 20, f"{self.name}: the keeper to end", step=0.1)
+
+    def has_arrived(self):
+        check(cluster.read(f"{self.demo.mnt}/{self.name}-file") == 3 * DATA, f"{self.name}: nothing is lost")
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        if start_ticks(self.keeper) is not None:
+            os.killpg(self.keeper, signal.SIGKILL)
+        run("umount", "-f", "-l", self.path, ok=None)
+
+
+def fails(call, *arguments):
+    try:
+        call(*arguments)
+    except OSError as error:
+        check(error.errno == errno.EIO, f"{call.__name__} says {error}")
+    else:
+        check(False, f"{call.__name__} succeeds without a daemon")
+
+
+def works(call, *arguments):
+    with contextlib.suppress(OSError):
+        call(*arguments)
+        return True
+    return False
+
+
+def refused(demo):
+    """Calls fail after io_timeout, and do not happen later. Closes and unlocks do. Open files go on."""
+    with concurrent.futures.ThreadPoolExecutor(40) as pool, Mount(demo, "refused", f"io_timeout={IO_TIMEOUT}") as mount:
+        names = {"closed": fcntl.flock, "flushed": fcntl.lockf, "unlocked": fcntl.flock, "kept": fcntl.flock, "awaited": fcntl.flock}
+        here = {name: mount.open(name) for name in names}
+        there = {name: os.open(f"{demo.mnt}/refused-{name}", os.O_RDWR) for name in names}
+        for name, lock in names.items():
+            lock((there if name == "awaited" else here)[name], fcntl.LOCK_EX)
+        forks.await_sleep(waiter := forks.start(lambda: fails(fcntl.flock, here["awaited"], fcntl.LOCK_EX)))
+        await_read(mount)
+        mount.starve()
+        mount.kill_with_unsent()
+        calls = [pool.submit(fails, os.fchmod, mount.file, 0o600) for _ in range(30)]  # Linux has them wait for each other
+        calls += [pool.submit(fails, os.pwrite, here["kept"], bytes(MIB), 0), pool.submit(fails, os.mkdir, f"{mount.path}/never"),
+                  pool.submit(fails, fcntl.flock, here["unlocked"], fcntl.LOCK_UN)]
+        late = concurrent.futures.wait(calls, IO_TIMEOUT + SLACK).not_done
+        check(not late, f"{len(late)} calls wait for longer than io_timeout")
+        note(f"{len([call.result() for call in calls])} calls failed {time.monotonic() - mount.killed:.2f} s after the kill, with io_timeout={IO_TIMEOUT}")
+        forks.end(waiter, "a call that the last daemon has read")
+        fails(os.close, here["closed"])
+        fails(os.close, os.dup(here["flushed"]))
+        mount.feed()
+        wait_for(lambda: works(os.fsync, mount.file), 20, "an open file to work again")
+        mount.has_arrived()
+        for name in ("closed", "flushed", "unlocked"):
+            wait_for(lambda: works(names[name], there[name], fcntl.LOCK_EX | fcntl.LOCK_NB), 3, f"the end of the lock '{name}'")
+        check(time.monotonic() > mount.killed + 10 or not works(fcntl.flock, there["kept"], fcntl.LOCK_EX | fcntl.LOCK_NB), "other locks stay")
+        check(os.fstat(here["kept"]).st_size == 0 and os.fstat(mount.file).st_mode & 0o777 != 0o600 and
+              not os.path.exists(f"{mount.path}/never"), "what has failed does not happen later")
+
+
+def await_read(mount):
+    """Until somebody has read all that the kernel has asked so far."""
+    at_cwd, force_sync, mode = -100, 0x2000, 2
+    check(ctypes.CDLL(None).statx(at_cwd, mount.path.encode(), force_sync, mode, ctypes.create_string_buffer(256)) == 0, "the root has attributes")
+
+
+def held(demo):
+    """Before io_timeout, calls wait for the next daemon. A killed program does not."""
+    with Mount(demo, "held", "rw") as mount:
+        large, other = mount.open("large"), mount.open("other")
+        mount.starve()
+        mount.kill_with_unsent()
+        calls = [forks.start(lambda: os.pwrite(large, 10 * DATA, 0) == 10 * len(DATA)), forks.start(lambda: os.mkdir(f"{mount.path}/later"))]
+        killed = forks.start(lambda: os.ftruncate(other, 1))
+        for pid in (*calls, killed):
+            forks.await_sleep(pid)
+        asking = forks.start(lambda: (await_read(mount), os.kill(killed, signal.SIGKILL), os.kill(os.getpid(), signal.SIGKILL)))
+        for pid in (asking, killed):
+            wait_for(lambda: os.waitpid(pid, os.WNOHANG)[0], END, "a killed program to end")
+        mount.feed()
+        for pid in calls:
+            forks.end(pid, "a call that has waited")
+        check(os.pread(large, 2 * MIB, 0) == 10 * DATA and os.fstat(other).st_size == 0, "the keeper has held the write, and dropped the truncation")
+        os.fsync(mount.file)
+        mount.has_arrived()
+
+
+def end_by_umount(mount):
+    begin = time.monotonic()
+    run("umount", mount.path, timeout=END)
+    note(f"{mount.name}: umount took {time.monotonic() - begin:.2f} s")
+
+
+def ended(demo, name, end):
+    """The keeper outlasts its mount, until a daemon has sent the bytes."""
+    with Mount(demo, name, "hard") as mount:
+        mount.starve()
+        mount.kill_with_unsent(closes=True)
+        end(mount)
+        mount.await_log("keeper-unsent")
+        check(mount.path not in cluster.read_text("/proc/mounts"), f"{name}: it is unmounted")
+        mount.feed()
+        mount.await_end()
+        mount.has_arrived()
+
+
+def given_up(demo):
+    """Only SIGQUIT loses the bytes. Until then, a program that has a file open gets errors."""
+    with Mount(demo, "quit", "hard") as mount:
+        mount.starve()
+        mount.kill_with_unsent()
+        os.kill(mount.keeper, signal.SIGTERM)
+        fails(os.fsync, mount.file)
+        os.kill(mount.keeper, signal.SIGQUIT)
+        mount.await_end()
+        check(re.search(r'mount-lost .* lost="\d00000 bytes', cluster.read_text(mount.log)), "the log says what is lost")
+
+
+def start_hangs(demo):
+    """The next daemon opens a FIFO that nobody writes."""
+    fifo = f"{demo.scratch}/fifo"
+    with Mount(demo, "hanging", f"io_timeout={IO_TIMEOUT}", {"OPENSSL_CONF": fifo}) as mount:
+        os.mkfifo(fifo)
+        mount.kill_with_unsent()
+        fails(os.fsync, mount.file)
+        check(time.monotonic() < mount.killed + IO_TIMEOUT + SLACK, "a call ends beside a start that hangs")
+        check("does not answer" in cluster.complaint(75, CLAUDEFS, "umount", mount.path), "claudefs umount refuses")
+        writer = os.open(fifo, os.O_RDWR)
+        os.unlink(fifo)
+        os.close(writer)
+        wait_for(lambda: works(os.fsync, mount.file), 20, "an open file to work after a start that has hung")
+        mount.has_arrived()
+
+
+def test():
+    demo = Cluster(size="1G")
+    scenes = [(refused,), (held,), (given_up,), (start_hangs,), (ended, "unmounted", end_by_umount),
+              (ended, "terminated", lambda mount: os.kill(mount.keeper, signal.SIGTERM))]
+    with contextlib.ExitStack() as stack:
+        for scene, *arguments in scenes:
+            stack.enter_context(forks.meanwhile(scene, demo, *arguments))
+
+
+cluster.main(test)
