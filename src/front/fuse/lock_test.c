@@ -284,6 +284,29 @@ static void waiter_beside_vain_close(void **state)
     fake_play(20, closed_beside_body);
 }
 
+/* flock(2) unlocks by SETLKW. That waits for what a write has left, and then for its answer. */
+static void unlock_written_body(void)
+{
+    const uint64_t fh = start();
+    const struct buf_slice data = {buf_new(9000), 0, 9000};
+    memset(data.buf->data, 7, data.bytes);
+    check_answer(ask_lock(FUSE_SETLKW, fh, 1, F_WRLCK), 0);
+    for (uint32_t i = 0; i < 2; i++) /* the second one leaves the size, and so sends no time */
+        CHECK(client_write(fuse_handle_find(&test.front.handles, fh), 0, data) == 0);
+    buf_put(data.buf);
+    sim_pause(fake.server[0], true);
+    sim_pause(fake.server[1], true);
+    const uint32_t unlocks = ask_lock(FUSE_SETLKW, fh, 1, F_UNLCK);
+    fiber_sleep(TIMEOUT_NS + NS_PER_S);
+    CHECK(test.answers[unlocks] == -EIO);
+    stop();
+}
+
+static void unlock_after_write(void **state)
+{
+    fake_play(20, unlock_written_body);
+}
+
 /* More programs wait for servers than are served at once. */
 static void df_body(void)
 {
@@ -410,6 +433,7 @@ int main(void)
         cmocka_unit_test(locks),
         cmocka_unit_test(lock_after_vain_close),
         cmocka_unit_test(waiter_beside_vain_close),
+        cmocka_unit_test(unlock_after_write),
         cmocka_unit_test(df_passes_a_crowd),
         cmocka_unit_test(releases_are_awaited),
         cmocka_unit_test(reads_that_the_kernel_held_back),

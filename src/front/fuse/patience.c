@@ -190,10 +190,7 @@ void fuse_patience_begin(struct fuse_request *request)
         fuse_silence_before_df(front);
     const bool is_earlier = request->since_ns < front->resumed_ns && !options->hard;
     const uint64_t from_ns = is_earlier ? fuse_silence_await(request) : request->since_ns;
-    /* For a program, perhaps for hours. But not if its time for servers is over already. */
-    const bool waits =
-        fuse_row(request->head.opcode)->kind == FUSE_WAITS && from_ns >= front->resumed_ns;
-    if (!waits && !options->hard)
+    if (!options->hard) /* a wait for a lock drops it when a server has answered */
         request->patience.until_ns =
             MAX(env_after_stop(from_ns + options->io_timeout_ns), least_end_ns(front));
     client_patience_use(&request->patience);
