@@ -75,9 +75,9 @@ uint64_t map_client_void_version(const struct map_client *client)
     return 0;
 }
 
-bool map_client_is_cut_off(const struct map_client *client)
+uint64_t map_client_cut_off_ns(const struct map_client *client)
 {
-    return false; /* its groups fail, and the map stays */
+    return UINT64_MAX; /* its groups fail, and the map stays */
 }
 
 uint64_t map_client_back_ns(const struct map_client *client)

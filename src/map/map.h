@@ -96,9 +96,11 @@ struct map_view *map_client_view(struct map_client *client);
  * deadline, also -ENOKEY, -EKEYREJECTED or -EPERM: no server wants us. */
 may_yield must_check int map_client_wait_newer(struct map_client *client, uint64_t version,
                                                uint64_t deadline_ns);
-/* Has a question for the map failed, and no leader answered for longer than a poll takes? Then no
- * server keeps its lease, or none is reached. The client goes on asking, so this ends by itself. */
-bool map_client_is_cut_off(const struct map_client *client);
+/* The client is *cut off* if a question for the map has failed, and no leader has answered for
+ * longer than a poll takes. Then no server keeps its lease, or none is reached. The client goes on
+ * asking, so this ends by itself. Returns when a leader last answered (0: never), or UINT64_MAX if
+ * the client is not cut off. */
+uint64_t map_client_cut_off_ns(const struct map_client *client);
 /* When that last ended; 0: never. */
 uint64_t map_client_back_ns(const struct map_client *client);
 /* Say that our map may be old (a request was refused): asks for a newer one at once. */

@@ -204,9 +204,14 @@ static int take_reply(struct map_client *client, const struct net_addr *from,
     return result;
 }
 
-bool map_client_is_cut_off(const struct map_client *client)
+static bool is_cut_off(const struct map_client *client)
 {
     return client->missed && env_now_ns() >= client->led_ns + MAP_POLL_WAIT_NS + MAP_POLL_SLACK_NS;
+}
+
+uint64_t map_client_cut_off_ns(const struct map_client *client)
+{
+    return is_cut_off(client) ? client->led_ns : UINT64_MAX;
 }
 
 uint64_t map_client_back_ns(const struct map_client *client)
@@ -216,7 +221,7 @@ uint64_t map_client_back_ns(const struct map_client *client)
 
 static void note_leader_answer(struct map_client *client)
 {
-    if (map_client_is_cut_off(client))
+    if (is_cut_off(client))
         client->back_ns = env_now_ns();
     client->led_ns = env_now_ns();
     client->missed = false;

@@ -218,11 +218,29 @@ def renames(path):
     return at_once([prepare(i) for i in range(4)])
 
 
+def two_locks(path):
+    """A rename comes a little later than those of `renames`. Just before they end, a mkdir locks its directory."""
+    def make_late():
+        with contextlib.suppress(OSError):
+            os.mkdir("late", dir_fd=there)
+
+    def call():
+        threading.Timer(0.9 * IO_TIMEOUT, make_late).start()
+        time.sleep(0.1 * IO_TIMEOUT)
+        os.rename("a", "b", src_dir_fd=here, dst_dir_fd=there)
+    os.mkdir(f"{path}/to")
+    cluster.put(f"{path}/a", b"")
+    here, there = os.open(path, os.O_RDONLY), os.open(f"{path}/to", os.O_RDONLY)
+    os.fsync(here)
+    return call
+
+
 # Calls whose requests Linux makes one after the other. A relaxed mount asks nothing before it has the locks.
 CROWDS = [
-    ("chmods", opened(os.O_RDWR, 0, lambda fd: at_once([lambda: os.fchmod(fd, 0o600)] * CROWD)), ["EIO"]),
+    ("chmods", opened(os.O_RDWR, 0, lambda fd: at_once([lambda: os.fchmod(fd, 0o600)] * 20 * CROWD)), ["EIO"]),
     ("closes", many_locked, ["ok"]),
     ("renames", renames, ["EIO"]),
+    ("two-locks", two_locks, ["EIO"]),
 ]
 
 

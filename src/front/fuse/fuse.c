@@ -529,6 +529,7 @@ void fuse_front_init(struct fuse_front *front, struct client *client,
     list_init(&front->interrupted);
     list_init(&front->outrun);
     list_init(&front->backgrounds);
+    list_init(&front->patients);
     for (uint32_t i = 0; i < FUSE_PLACES; i++)
         list_init(&front->places[i]);
     for (uint32_t i = 0; i < FUSE_WAITED; i++)

@@ -119,7 +119,8 @@ struct fuse_front {
     struct fiber_mutex append_turns[FUSE_WAITED]; /* by inode */
     struct fuse_appended appended[FUSE_WAITED];   /* under these turns */
     struct fuse_waits *waits;                     /* in the kept memory */
-    struct fuse_waited moves;                     /* W6 in patience.c */
+    struct list patients;                         /* W6 in patience.c: the oldest one first */
+    struct fuse_waited outage;                    /* W6, too */
     struct timer silence_watch;                   /* silence.c */
     uint64_t resumed_ns;     /* when this daemon took over; 0: it is the first */
     struct list backgrounds; /* requests that may be of that kind, oldest first */
@@ -178,6 +179,7 @@ struct fuse_request {
     struct list interrupted; /* in front->interrupted, or in none */
     struct list outrun;      /* in front->outrun, or in none */
     struct list background;  /* in front->backgrounds, or in none */
+    struct list patient;     /* in front->patients, while it is served */
     struct fuse_front *front;
     struct fuse_device *device;
     struct buf *buf;

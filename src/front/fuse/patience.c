@@ -16,8 +16,8 @@
  *
  * Invariants.
  * W1. However long others have waited, a request has LEAST_NS: servers may be back. But these times
- *     add up for programs in a queue of the kernel. So it has only CUT_OFF_NS while no leader of
- *     the map answers.
+ *     add up for programs in a queue of the kernel. So it has none while no leader of the map
+ *     answers.
  * W2. A change that was dropped may have happened (client/dropped.c). The kernel has heard an
  *     error, so it forgets what it knows of the inode once the outcome is known.
  * W3. Requests that are answered soon are not disturbed by signals (I5 in fuse.c).
@@ -27,8 +27,10 @@
  *     Others wait there, and we do not know since when. If all these places were taken and no
  *     server answers, the next ones have waited with the vain ones. A write(2) is never held back.
  *     A writeback that gets a place before any was vain has waited with the writes of its file.
- * W6. Renames between directories wait for each other, wherever they are. So they have one more
- *     row in common.
+ * W6. A call may wait for several locks of the kernel, and so for any other call. So while no
+ *     leader answers, all requests end with the oldest one, or with a vain one that they follow.
+ *     Only the time since the leader's last answer counts, and only that of this daemon. Reads and
+ *     writebacks of pages are left out: bytes or programs would be lost sooner.
  * W7. A program that tries again and again looks like a queue. So a vain wait counts only until
  *     servers are back, and for one more io_timeout at most. For pages that time is HELD_NS:
  *     a failed writeback loses bytes, and a failed read may end its program.
@@ -58,11 +60,10 @@
 #include "front/fuse/silence.h"
 #include "map/map.h"
 
-#define AFTER_NS   (200 * NS_PER_MS)
-#define HELD_NS    NS_PER_S
-#define LEAST_NS   (50 * NS_PER_MS)
-#define CUT_OFF_NS NS_PER_MS
-#define ASLEEP_NS  (10 * NS_PER_MS) /* on a busy machine; all pauses are twice that */
+#define AFTER_NS  (200 * NS_PER_MS)
+#define HELD_NS   NS_PER_S
+#define LEAST_NS  (50 * NS_PER_MS)
+#define ASLEEP_NS (10 * NS_PER_MS) /* on a busy machine; all pauses are twice that */
 
 enum { KERNEL = 1 };             /* who has waited, in a row of the whole mount */
 enum { EXIT_BY_SIGNAL = 0x400 }; /* PF_SIGNALED of the kernel, shown since Linux 2.6 */
@@ -112,31 +113,30 @@ bool fuse_is_of_df(const struct fuse_request *request)
 
 static bool is_cut_off(const struct fuse_front *front)
 {
-    return map_client_is_cut_off(client_map(front->client));
+    return map_client_cut_off_ns(client_map(front->client)) < UINT64_MAX;
 }
 
 /* W1 */
 static uint64_t least_end_ns(const struct fuse_front *front)
 {
-    return env_now_ns() + (is_cut_off(front) ? CUT_OFF_NS : LEAST_NS);
+    return env_now_ns() + (is_cut_off(front) ? 0 : LEAST_NS);
 }
 
-/* W6. The kernel looks up both names and checks rights under the same lock. */
-static may_yield bool may_be_of_move(const struct fuse_request *request)
+static bool has_pages(const struct fuse_request *request)
 {
-    const struct fuse_device *device = request->device;
-    const uint32_t opcode = request->head.opcode;
-    uint64_t to;
-    if (request->replied || !is_cut_off(request->front))
-        return false;
-    if (opcode == FUSE_LOOKUP || opcode == FUSE_GETATTR || opcode == FUSE_GETXATTR)
-        return device->changes_name && device->renames && device->changes_name(request) &&
-               device->renames(request);
-    if ((opcode != FUSE_RENAME && opcode != FUSE_RENAME2) ||
-        request->head.len < sizeof request->head + sizeof to)
-        return false;
-    memcpy(&to, request->buf->data + sizeof request->head, sizeof to); /* both begin with it */
-    return to != request->head.nodeid;
+    return request->head.opcode == FUSE_READ || fuse_is_writeback(request);
+}
+
+/* W6. Since when do programs wait? The request is among the patients. */
+static uint64_t outage_ns(const struct fuse_request *request)
+{
+    const struct fuse_front *front = request->front;
+    const struct fuse_request *oldest = list_first(&front->patients, struct fuse_request, patient);
+    const uint64_t vain_ns =
+        since_ns(request, &front->outage, KERNEL, client_options_of(front->client)->io_timeout_ns);
+    const uint64_t least_ns =
+        MAX(map_client_cut_off_ns(client_map(front->client)), front->resumed_ns);
+    return MAX(MIN(oldest->since_ns, vain_ns), least_ns);
 }
 
 /* W5. Since when has an earlier write of the file waited, with no answer to anybody? */
@@ -153,7 +153,7 @@ static uint64_t earlier_write_ns(const struct fuse_request *request)
 }
 
 /* When did the first of the requests come with which this one has waited? */
-static may_yield uint64_t first_ns(const struct fuse_request *request)
+static uint64_t first_ns(const struct fuse_request *request)
 {
     const struct fuse_front *front = request->front;
     struct client *client = front->client;
@@ -161,15 +161,11 @@ static may_yield uint64_t first_ns(const struct fuse_request *request)
     const uint64_t thread = request->head.pid, inode = request->head.nodeid;
     const uint64_t timeout_ns = client_options_of(client)->io_timeout_ns;
     const bool writes_back = fuse_is_writeback(request);
-    const uint64_t more_ns =
-        writes_back || request->head.opcode == FUSE_READ ? HELD_NS : timeout_ns;
+    const uint64_t more_ns = has_pages(request) ? HELD_NS : timeout_ns;
     uint64_t own_ns = MIN(since_ns(request, row_of(waits->threads, thread), thread, timeout_ns),
                           since_ns(request, row_of(waits->inodes, inode), inode, more_ns));
     if (writes_back && front->background_count >= FUSE_BACKGROUND_MAX)
         own_ns = MIN(own_ns, earlier_write_ns(request));
-    const uint64_t moves_ns = since_ns(request, &front->moves, KERNEL, timeout_ns);
-    if (moves_ns < own_ns && may_be_of_move(request))
-        return moves_ns;
     const bool may_be_held = /* W5 */
         fuse_may_be_background(request) && (request->head.opcode != FUSE_WRITE || writes_back);
     if (!may_be_held || (!client_is_silent(client) && map_client_view(client_map(client))))
@@ -186,10 +182,13 @@ void fuse_patience_begin(struct fuse_request *request)
     request->since_ns = kept && kept->since_ns ? kept->since_ns : first_ns(request);
     if (kept)
         kept->since_ns = request->since_ns;
+    list_push_back(&front->patients, &request->patient);
     if (fuse_is_of_df(request))
         fuse_silence_before_df(front);
     const bool is_earlier = request->since_ns < front->resumed_ns && !options->hard;
-    const uint64_t from_ns = is_earlier ? fuse_silence_await(request) : request->since_ns;
+    uint64_t from_ns = is_earlier ? fuse_silence_await(request) : request->since_ns;
+    if (is_cut_off(front) && !has_pages(request))
+        from_ns = MIN(from_ns, outage_ns(request));
     if (!options->hard) /* a wait for a lock drops it when a server has answered */
         request->patience.until_ns =
             MAX(env_after_stop(from_ns + options->io_timeout_ns), least_end_ns(front));
@@ -221,10 +220,11 @@ void fuse_patience_end(struct fuse_request *request)
         forget_changed(request);
     const uint64_t until_ns = request->patience.until_ns;
     const bool is_over = client_is_due(until_ns) && is_cut_off(front);
+    if (is_over)
+        front->outage = (struct fuse_waited){KERNEL, outage_ns(request), env_now_ns()};
+    list_remove(&request->patient);
     if (!request->patience.in_vain && !is_over) /* not each wait of the client says so */
         return;
-    if (may_be_of_move(request))
-        front->moves = (struct fuse_waited){KERNEL, request->since_ns, env_now_ns()};
     uint64_t thread = request->head.pid, inode = request->head.nodeid, now_ns = env_now_ns();
     *row_of(front->waits->threads, thread) =
         (struct fuse_waited){thread, request->since_ns, now_ns};
