@@ -168,8 +168,12 @@ int mount_start(const struct mount_start *given)
 /* ---- commands ------------------------------------------------------------------------------- */
 
 /* An absolute path without links, as the kernel lists it. NULL after a report. */
-static const char *absolute(const char *path)
+static const char *absolute(const char *given)
 {
+    int bytes = (int)strlen(given);
+    while (bytes > 1 && given[bytes - 1] == '/') /* realpath would ask the mount for its root */
+        bytes--;
+    const char *path = report_text("%.*s", bytes, given);
     if (mount_present(path)) /* as given: a dead mount cannot be looked at */
         return path;
     char *resolved = realpath(path, NULL);

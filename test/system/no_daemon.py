@@ -10,6 +10,7 @@ import os
 import re
 import resource
 import signal
+import subprocess
 import time
 
 import cluster
@@ -201,9 +202,19 @@ def start_hangs(demo):
         mount.has_arrived()
 
 
+def forced(demo):
+    """A shell completes the path with a slash. To follow that, one has to ask the daemon, which is stopped."""
+    with demo.second_mount(name="forced") as mnt, forks.stopped(cluster.child(demo.keeper_pid("forced"))):
+        with subprocess.Popen([CLAUDEFS, "umount", "--force", mnt + "/"]) as umount:
+            try:
+                check(umount.wait(END) == 0, "claudefs umount --force")
+            finally:
+                umount.kill()
+
+
 def test():
     demo = Cluster(size="1G")
-    scenes = [(refused,), (held,), (given_up,), (start_hangs,), (ended, "unmounted", end_by_umount),
+    scenes = [(refused,), (held,), (given_up,), (start_hangs,), (forced,), (ended, "unmounted", end_by_umount),
               (ended, "terminated", lambda mount: os.kill(mount.keeper, signal.SIGTERM))]
     with contextlib.ExitStack() as stack:
         for scene, *arguments in scenes:
