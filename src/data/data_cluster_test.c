@@ -438,7 +438,8 @@ static void world_init(struct world *world, uint64_t seed, fiber_fn caller)
     random_init(&world->random, seed);
     log_set_sink(quiet, world);
     log_set_level(getenv("CFS_TRACE") ? LOG_DEBUG : LOG_INFO);
-    world->header = (struct map_header){.level = 1, .copies = 2, .min_in_sync = 1};
+    world->header =
+        (struct map_header){.level = FORMAT_LEVEL_OLDEST, .copies = 2, .min_in_sync = 1};
     for (uint32_t i = 0; i < NODES; i++) {
         struct member *member = &world->members[i];
         struct map_node *node = &world->nodes[i];

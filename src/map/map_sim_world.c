@@ -196,7 +196,8 @@ static struct world *world_new(uint64_t seed, uint32_t node_count, uint32_t copi
     world->node_count = node_count;
     world->promote = true;
     world->reports_max = seed % 8 == 3 ? MAP_GROUPS_MAX : 100; /* so many take long to sort */
-    world->header = (struct map_header){.level = 1, .copies = copies, .min_in_sync = 1};
+    world->header =
+        (struct map_header){.level = FORMAT_LEVEL_OLDEST, .copies = copies, .min_in_sync = 1};
     log_set_sink(quiet, world->sim);
     for (uint32_t i = 1; i <= node_count; i++) {
         struct member *member = &world->members[i];

@@ -148,8 +148,10 @@ static size_t put(uint8_t *out, uint32_t type, const void *body, uint32_t body_b
 
 static size_t put_hello(uint8_t *out, uint32_t node)
 {
-    const struct wire_hello_req hello = {
-        .body.fixed_bytes = sizeof hello, .node = node, .incarnation = node};
+    const struct wire_hello_req hello = {.body.fixed_bytes = sizeof hello,
+                                         .level = FORMAT_LEVEL_NEWEST,
+                                         .node = node,
+                                         .incarnation = node};
     return put(out, RPC_HELLO, &hello, sizeof hello, 0);
 }
 
@@ -479,8 +481,10 @@ enum { CLIENTS_MAX = MEMORY / (64 << 10), PLACES = CLIENTS_MAX + CLIENTS_MAX / 4
 
 static void greet(const struct test_peer *guest)
 {
-    const struct wire_hello_req hello = {
-        .body.fixed_bytes = sizeof hello, .session = rpc_session_of(9), .secret = 9};
+    const struct wire_hello_req hello = {.body.fixed_bytes = sizeof hello,
+                                         .level = FORMAT_LEVEL_NEWEST,
+                                         .session = rpc_session_of(9),
+                                         .secret = 9};
     uint8_t data[256];
     assert_true(test_peer_write(guest, data, (int)put(data, RPC_HELLO, &hello, sizeof hello, 0)) >
                 0);

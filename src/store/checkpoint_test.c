@@ -10,9 +10,10 @@ enum { EXTENTS = 8, BLOCKS = 32, ROWS = 300, VALUE_BYTES = 5000, SEGMENTS = 100,
 
 static void put(struct world *world, uint32_t row, uint32_t bytes)
 {
-    static const uint8_t value[VALUE_BYTES];
+    uint8_t value[VALUE_BYTES];
     struct store_batch batch;
     uint8_t key[9];
+    memset(value, 1, sizeof value); /* zeroes would take no room */
     store_batch_init(&batch);
     store_batch_put(&batch, test_row_key(row, key), slice_of(value, bytes));
     uint64_t lsn = store_commit(world->store, &batch);

@@ -114,7 +114,6 @@ static int change(struct client *client, uint32_t index, enum store_use use)
 {
     bool put = use != STORE_FREES;
     struct store *store = client->full->world.store;
-    static const uint8_t zero[STORE_VALUE_MAX];
     uint8_t key[9], value[STORE_VALUE_MAX];
     struct slice name = key_of(client, index, key);
     struct item before, item;
@@ -128,7 +127,7 @@ static int change(struct client *client, uint32_t index, enum store_use use)
         if (get(client, index, &before) && before.extent.blocks)
             store_batch_extent_del(&batch, before.extent);
         if (put) {
-            memcpy(value, zero, sizeof value);
+            memset(value, 1, sizeof value); /* zeroes would take no room */
             memcpy(value, &item, sizeof item);
             store_batch_put(&batch, name, slice_of(value, value_bytes(&item)));
             if (item.extent.blocks)

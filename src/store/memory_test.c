@@ -50,7 +50,8 @@ static struct slice name_key(uint32_t file, uint8_t key[KEY_BYTES])
 
 static void create(struct run *run, uint32_t file, struct store_batch *batch)
 {
-    uint8_t name[KEY_BYTES], inode[13], value[INODE_BYTES] = {0};
+    uint8_t name[KEY_BYTES], inode[13], value[INODE_BYTES];
+    memset(value, 1, sizeof value); /* zeroes would take no room */
     be32_store(value, file);
     be32_store(inode, 3);
     inode[4] = 0x10;

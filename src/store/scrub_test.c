@@ -67,8 +67,9 @@ static void write_extent(struct scrub_world *s, uint32_t index)
 static void build(struct scrub_world *s)
 {
     struct world *world = &s->world;
-    uint8_t key[9], value[300] = {0};
+    uint8_t key[9], value[300];
     struct store_batch batch;
+    memset(value, 1, sizeof value); /* zeroes would take no room */
     world_format(world);
     world_open(world);
     store_batch_init(&batch);
@@ -230,8 +231,9 @@ static void tree_first(void *arg)
 {
     struct scrub_world *s = arg;
     struct world *world = &s->world;
-    uint8_t key[STORE_KEY_MAX], value[3000] = {0};
+    uint8_t key[STORE_KEY_MAX], value[3000];
     struct store_batch batch;
+    memset(value, 1, sizeof value);
     world_format(world);
     world_open(world);
     store_batch_init(&batch);

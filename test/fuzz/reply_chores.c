@@ -71,7 +71,7 @@ void scene_orders(void)
     set(client, MAP_VOLUME_TRASH, 60);
     (void)!map_client_remove_volume(map, 1, soon_ns());
     (void)!map_client_order_job(map, MAP_JOB_SCRUB, MAP_JOB_PAUSE, 0, soon_ns());
-    (void)!map_client_finalize(map, FORMAT_LEVEL_SPARSE, soon_ns());
+    (void)!map_client_finalize(map, FORMAT_LEVEL_NEWEST, soon_ns());
     (void)!site_invite(map, soon_ns(), &for_site);
     (void)!map_client_raise_copies(map, 2, soon_ns());
     (void)!map_client_change_node(map, 2, MAP_NODE_DRAIN, false, soon_ns());

@@ -449,6 +449,7 @@ static void make_relay(void)
 {
     const struct wire_relay_req relay = {.body.fixed_bytes = sizeof relay, .node = places.node};
     const struct wire_hello_req hello = {.body.fixed_bytes = sizeof hello,
+                                         .level = FORMAT_LEVEL_NEWEST,
                                          .session = rpc_session_of(STAGE_SESSION),
                                          .secret = STAGE_SESSION};
     put_shot(RPC_RELAY, 0, &relay, sizeof relay);

@@ -59,7 +59,8 @@ static void send(struct conn *conn, struct wire_header *header, const void *body
 
 static void greet(struct conn *conn)
 {
-    const struct wire_hello_req hello = {.body.fixed_bytes = sizeof hello, .session = 666};
+    const struct wire_hello_req hello = {
+        .body.fixed_bytes = sizeof hello, .level = FORMAT_LEVEL_NEWEST, .session = 666};
     struct wire_header header = {.type = RPC_HELLO, .body_bytes = sizeof hello};
     send(conn, &header, &hello);
 }

@@ -66,7 +66,7 @@ class Caller:
         self.session, self.slot_seq = session or session_of(secret), 0
         self.body, self.cap = b"", bytes(16)
         self.reply = self.ask(TYPES["HELLO"], struct.pack("<HHHH16sIIQQQQQ", 72, 0, 0, 0, bytes(16), node,
-                                                          1, 5, self.session, 0, 0, secret))
+                                                          cluster.NEW, 5, self.session, 0, 0, secret))
 
     def take(self, count):
         data = b""

@@ -30,7 +30,7 @@ def message(body=b"", magic=MAGIC, version=1, kind=1, body_bytes=None, payload_b
     return HEADER.pack(*fields) + body
 
 
-def hello(cluster_id, level=1, fixed_bytes=48):
+def hello(cluster_id, level=2, fixed_bytes=48):
     return struct.pack("<HHHH16sIIQQ", fixed_bytes, 0, 0, 0, cluster_id, 0, level, 0, 0)
 
 
