@@ -347,9 +347,7 @@ X(SITE_DEPOSED_SETS, "site-merge", 1, "a former applier changes a volume in the 
 X(SITE_SENT_UNSAFE, "site-line", 1, "a change is sent before it is on media")
 X(SITE_DOUBT_REPLACED, "site-merge", 1, "a new write lease hides that a mark may be lost")
 /* upgrades */
-X(LEVEL_JOURNAL_EARLY, "sim-upgrade", 8, "the journal gets a new format before finalize")
-X(LEVEL_TREE_EARLY, "store-level", 1, "the tree gets a new format before finalize")
-X(LEVEL_WIRE_EARLY, "sim-upgrade", 8, "members are sent a new format before finalize")
+X(LEVEL_PIECES_EARLY, "sim-upgrade", 8, "locks are stored in pieces before finalize")
 X(LEVEL_FINALIZE_EARLY, "levels sim-upgrade", 8, "finalize does not wait for the last old server")
 X(LEVEL_STORE_UNMARKED, "store-level sim-upgrade", 8, "a disk does not say that it has new formats")
 X(LEVEL_CLIENT_OVERTAXED, "levels", 1, "an old client is sent messages of the new level")

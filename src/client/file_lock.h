@@ -75,6 +75,12 @@ void locker_note_return(const struct client_locker *locker, const struct meta_ca
 /* Take a reference to the next locker whose return a cold start has lost; NULL: there is no more.
  * *index: 0 at first. */
 struct client_locker *locker_next_revived(struct client *client, uint32_t *index);
+/* Not 0: only servers know his ranges, and this is their digest (O5 in locker.c). */
+static inline uint64_t locker_told(const struct client_locker *locker)
+{
+    return locker->row->told[locker->row->now];
+}
+/* His ranges. With locker_told: one range that covers them all. */
 static inline const struct range_locks *locker_held(const struct client_locker *locker)
 {
     return &locker->row->held[locker->row->now];

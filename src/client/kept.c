@@ -309,8 +309,11 @@ void kept_ask(struct client *client, struct kept_call *call, uint64_t deadline_n
         .deadline_ns = deadline_ns,
     };
     int result = client_call_change(client, &ask, META_ASK);
-    map_ask_fini(&ask);
     call->rep.end = CLIENT_END_UNKNOWN;
+    if (result >= 0 && call->type == RPC_LOCK && /* O5 in locker.c */
+        !rpc_reply_body(&ask.rpc, &call->rep, sizeof call->rep, NULL))
+        result = -EIO;
+    map_ask_fini(&ask);
     kept_answer(call, MIN(result, 0), &ask, NULL);
     slot_give(&client->meta_slots, slot_by_index(&client->meta_slots, req.slot));
 }

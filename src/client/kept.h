@@ -84,6 +84,7 @@ struct kept_locker {
     uint32_t next_free; /* as in client_locks.free */
     uint32_t now;       /* which of held is true; written last */
     struct range_locks held[2];
+    uint64_t told[2];      /* by now, too: the digest that a server has told (O5); or 0 */
     struct kept_call call; /* the last LOCK */
 };
 enum { KEPT_LOCKERS = 32768 };

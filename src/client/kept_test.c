@@ -83,6 +83,9 @@ static const struct range_lock lock_calls[] = {
     {50, 200, RANGE_SHARED, 0},
     {0, RANGE_LAST_MAX, RANGE_FREE, 0},
 };
+/* By done: what the server tells if the owner's ranges lie in pieces from the start (O5). */
+static const uint64_t told[ARRAY_COUNT(lock_calls) + 1] = {11, 13, 15, 17, 0};
+static bool in_pieces;
 
 static struct locking {
     struct kept_locker row;
@@ -93,9 +96,10 @@ static uint64_t truth[ARRAY_COUNT(lock_calls) + 1]; /* by done: the digest of wh
 static void lock_and_unlock(void)
 {
     const struct map_ask ask = {.answered_by_group = 1};
-    const struct wire_meta_rep rep = {0};
-    kept_locker_begin(&locking->row, 5, &(struct client_lock){.owner = 1});
+    if (!in_pieces)
+        kept_locker_begin(&locking->row, 5, &(struct client_lock){.owner = 1});
     for (uint32_t i = 0; i < ARRAY_COUNT(lock_calls); i++) {
+        const struct wire_meta_rep rep = {.attr.change = in_pieces ? told[i + 1] : 0};
         const struct wire_meta_req req = {
             .slot_seq = i + 1,
             .offset = lock_calls[i].first,
@@ -120,11 +124,14 @@ static void look_at_locker(void)
     }
     if (row.call.state == KEPT_SENT) {
         row.call.status = row.call.req.meta.slot_seq <= locking->done ? 0 : -ERR_CANCELED;
+        row.call.rep.attr.change = in_pieces ? told[locking->done] : 0;
         row.call.state = KEPT_ANSWERED;
     }
     kept_locker_learn(&row);
     const struct range_locks *held = &row.held[row.now];
-    CHECK(range_locks_digest(held->list, held->count) == truth[locking->done]);
+    CHECK(!row.lost && row.told[row.now] == (in_pieces ? told[locking->done] : 0));
+    CHECK(in_pieces ? held->count == (told[locking->done] != 0)
+                    : range_locks_digest(held->list, held->count) == truth[locking->done]);
 }
 
 static void locker_body(void)
@@ -135,6 +142,10 @@ static void locker_body(void)
         truth[i + 1] = range_locks_digest(locks.list, locks.count);
     }
     steps = step_through(lock_and_unlock, look_at_locker);
+    in_pieces = true;
+    *locking =
+        (struct locking){.row = {.ino = 5, .held[0] = {1, {lock_calls[0]}}, .told[0] = told[0]}};
+    steps += step_through(lock_and_unlock, look_at_locker);
 }
 
 static void locker(void **state)

@@ -22,6 +22,10 @@
  * O4. A cold start may lose an unlock, and the lock is back then. Its owner has no locker any more,
  *     and servers leave the lock alone while the file is open here. So the last RETURNS unlocks
  *     that have left an owner with nothing are noted, and those that were lost are repeated.
+ * O5. A row has room for RANGE_LOCKS_MAX ranges. From the call that makes more until he has none,
+ *     servers keep his ranges in pieces (meta/range_held.c), and each answer tells the digest. The
+ *     row has that, and one range that covers all. A digest is not believed before that call: it
+ *     could be of ranges that O4 has brought back.
  *
  * Requests of programs that had no answer are served again by the adapter. A lock that its owner
  * has already is given once more, and who waited waits on: the server kept his place in the queue.
@@ -98,8 +102,23 @@ void kept_locker_begin(struct kept_locker *row, uint64_t ino, const struct clien
     row->open_id = 0;
     row->lost = row->ending = row->now = 0;
     row->held[0].count = 0;
+    row->told[0] = 0;
     row->call.state = KEPT_NONE;
     publish_ino(row, ino);
+}
+
+/* O5. held is not empty. */
+static void cover(struct range_locks *next, const struct range_locks *held,
+                  const struct range_lock *range)
+{
+    struct range_lock all = {held->list[0].first, held->list[held->count - 1].last, RANGE_SHARED,
+                             0};
+    if (range->mode != RANGE_FREE) {
+        all.first = MIN(all.first, range->first);
+        all.last = MAX(all.last, range->last);
+    }
+    next->list[0] = all;
+    next->count = 1;
 }
 
 void kept_locker_learn(struct kept_locker *row)
@@ -115,10 +134,16 @@ void kept_locker_learn(struct kept_locker *row)
     const struct range_lock range = {.first = req->offset, .last = req->size, .mode = req->mode};
     const struct range_locks *held = &row->held[row->now];
     struct range_locks *next = &row->held[!row->now]; /* O2 */
-    next->count = held->count;
-    memcpy(next->list, held->list, held->count * sizeof held->list[0]);
-    int result = range_locks_set(next, &range);
-    assert(result == 0); /* the server did the same */
+    const bool was_told = row->told[row->now] != 0;
+    next->count = was_told ? 0 : held->count;
+    memcpy(next->list, held->list, next->count * sizeof held->list[0]);
+    const bool fits = !was_told && range_locks_set(next, &range) == 0;
+    const uint64_t told = fits ? 0 : call->rep.attr.change;
+    row->told[!row->now] = told;
+    if (told)
+        cover(next, held, &range);
+    else if (!fits && (!was_told || range.mode != RANGE_FREE))
+        row->lost = 1; /* no server answers so */
     publish(&row->now, !row->now);
 }
 
@@ -200,6 +225,7 @@ void locker_empty(struct client_locker *locker)
 {
     struct kept_locker *row = locker->row;
     row->held[!row->now].count = 0;
+    row->told[!row->now] = 0;
     publish(&row->now, !row->now);
     publish(&row->call.state, KEPT_NONE);
     publish(&row->lost, 0);

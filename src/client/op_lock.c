@@ -15,7 +15,7 @@
  * Invariants.
  * F1. A lock is given only as the answer to a request. Who was interrupted sends none, so he gets
  *     none.
- * F2. A locker has one request at a time, and remembers exactly what the server has for it. Its
+ * F2. A locker has one request at a time, and knows the digest of what the server has for it. That
  *     digest goes with each request, so a loss is noticed (L4 in meta/range_row.c).
  * F3. Who has lost locks gets EIO from each lock call, and for all reads and writes of the files
  *     that he locked by, until he closes one.
@@ -142,7 +142,7 @@ static struct meta_call request_of(const struct client_locker *locker, enum rpc_
 static uint64_t digest_of(const struct client_locker *locker)
 {
     const struct range_locks *held = locker_held(locker);
-    return range_locks_digest(held->list, held->count);
+    return locker_told(locker) ? locker_told(locker) : range_locks_digest(held->list, held->count);
 }
 
 /* Send one LOCK, and remember what the owner has then. Within locker_begin. */
@@ -291,15 +291,19 @@ int client_lock(struct client_file *file, const struct client_lock *lock,
     return result;
 }
 
-static void find_own(const struct client_file *file, struct client_lock *lock)
+/* False: only servers know. */
+static bool find_own(const struct client_file *file, struct client_lock *lock)
 {
     const struct client_locker *locker =
         locker_find(file->client, file->inode->ino, lock->owner, lock->flock);
+    if (locker && locker_told(locker))
+        return false;
     const struct range_lock any = {lock->range.first, lock->range.last, RANGE_EXCLUSIVE, 0};
     const struct range_locks *held = locker ? locker_held(locker) : NULL;
     const struct range_lock *own = held ? range_locks_against(held->list, held->count, &any) : NULL;
     if (own)
         lock->range = *own;
+    return true;
 }
 
 int client_getlock(struct client_file *file, struct client_lock *lock)
@@ -310,10 +314,9 @@ int client_getlock(struct client_file *file, struct client_lock *lock)
         lock->range.mode = RANGE_FREE;
         return 0;
     }
-    if (lock->range.mode == RANGE_FREE) {
-        find_own(file, lock);
+    const bool asks_own = lock->range.mode == RANGE_FREE;
+    if (asks_own && find_own(file, lock))
         return 0;
-    }
     struct client *client = file->client;
     struct wire_lock found;
     const struct client_locker self = {
@@ -322,7 +325,7 @@ int client_getlock(struct client_file *file, struct client_lock *lock)
     const struct wire_meta_req req = meta.req;
     const uint64_t began_ns = env_now_ns();
     int result = meta_call(client, NULL, &meta);
-    for (uint32_t i = 0; i < CLOSE_TRIES && result == 0 && meta.tail.bytes > 0 &&
+    for (uint32_t i = 0; i < CLOSE_TRIES && result == 0 && meta.tail.bytes > 0 && !asks_own &&
                          client_holders_close(client, &req, began_ns);
          i++) {
         meta_call_fini(&meta);

@@ -32,6 +32,11 @@
  *                                                 directory (meta/quota.c)
  * LOCK      u64 ino, u64 session, u64 owner, u8 flock   struct range_lock[]: what he has locked
  *           behind it, if his locks last: u64 number of his key
+ *                                                 From FORMAT_LEVEL_PIECES on, the value may be a
+ *                                                 struct disk_lock_sum
+ * PIECE     u64 ino, u64 session, u64 owner, u8 flock, u64 number of his key or 0, u8 lasts,
+ *           u64 last byte                         struct range_lock[]: what he has locked since the
+ *                                                 piece before (meta/range_held.c)
  * SHARER    u64 ino, u64 session                  empty: the session shares the write lease
  * PAST      u32 volume, u8 table, then as there   what a row of that table was (meta/past.c).
  *                                                 Behind the inode number, or a name: u32, the last
@@ -76,6 +81,7 @@ enum meta_table {
     META_TABLE_APPLIER = 0x25,
     META_TABLE_LIMIT = 0x28,
     META_TABLE_DUE = 0x29,
+    META_TABLE_PIECE = 0x2a,
 };
 
 enum {
@@ -221,6 +227,14 @@ struct disk_orphan {
     uint32_t zero;
 };
 FORMAT_SIZE(struct disk_orphan, 16);
+
+/* Stands for the rows of an owner in PIECE. No list of ranges has this size. */
+struct disk_lock_sum {
+    uint64_t sum;   /* of range_lock_hash of his ranges, */
+    uint32_t count; /* and how many they are; not 0 */
+    uint32_t zero;
+};
+FORMAT_SIZE(struct disk_lock_sum, 16);
 
 /* Followed by the name. */
 struct disk_trash {

@@ -92,7 +92,7 @@ uint32_t disk_journal_entry_crc(const struct disk_journal_entry *entry)
     return crc_with_hole(entry, entry->bytes, offsetof(struct disk_journal_entry, crc));
 }
 
-int disk_tree_node_check(const void *node, uint64_t store_id, uint32_t level, uint32_t format_level)
+int disk_tree_node_check(const void *node, uint64_t store_id, uint32_t level)
 {
     const uint8_t *bytes = node;
     struct disk_tree_header header;
@@ -110,8 +110,7 @@ int disk_tree_node_check(const void *node, uint64_t store_id, uint32_t level, ui
         if (at < entries || at + sizeof lengths > header.used_bytes)
             return -ERR_CORRUPT_DISK;
         memcpy(lengths, bytes + at, sizeof lengths);
-        const bool is_sparse =
-            format_level >= FORMAT_LEVEL_SPARSE && lengths[1] & DISK_VALUE_SPARSE;
+        const bool is_sparse = lengths[1] & DISK_VALUE_SPARSE;
         const uint32_t stored = lengths[1] - (is_sparse ? DISK_VALUE_SPARSE : 0);
         const size_t value_at = at + sizeof lengths + lengths[0];
         if (value_at + stored > header.used_bytes)

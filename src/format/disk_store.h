@@ -219,9 +219,8 @@ int disk_journal_entry_check(const struct disk_journal_entry *entry, uint64_t st
 /* Checksum of all entry->bytes bytes that lie at entry. */
 uint32_t disk_journal_entry_crc(const struct disk_journal_entry *entry);
 /* Check a whole tree node: every offset and length is inside the node, and the level is the
- * expected one. Each value has a form of the store's format level, and stands for less than a
+ * expected one. Each value is plain or sparse, and stands for less than a
  * quarter of a node. 0 or -ERR_CORRUPT_DISK. */
-int disk_tree_node_check(const void *node, uint64_t store_id, uint32_t level,
-                         uint32_t format_level);
+int disk_tree_node_check(const void *node, uint64_t store_id, uint32_t level);
 
 #endif

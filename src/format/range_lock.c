@@ -39,10 +39,9 @@ bool range_locks_are_valid(const struct range_lock *list, uint32_t count)
     return true;
 }
 
-/* A list that may have two ranges more than are allowed, until it is known which of them join. */
 struct making {
     uint32_t count;
-    struct range_lock list[RANGE_LOCKS_MAX + 2];
+    struct range_lock *list;
 };
 
 static void add(struct making *making, uint64_t first, uint64_t last, uint32_t mode)
@@ -54,31 +53,38 @@ static void add(struct making *making, uint64_t first, uint64_t last, uint32_t m
         before->last = last;
         return;
     }
-    assert(making->count < ARRAY_COUNT(making->list));
     making->list[making->count++] = (struct range_lock){first, last, mode, 0};
 }
 
-int range_locks_set(struct range_locks *locks, const struct range_lock *range)
+uint32_t range_list_set(const struct range_lock *list, uint32_t count,
+                        const struct range_lock *range, struct range_lock *ret_list)
 {
-    struct making making = {0};
+    struct making making = {.list = ret_list};
     uint32_t i = 0;
     assert(range_lock_is_valid(range));
-    for (; i < locks->count && locks->list[i].first < range->first; i++) {
-        const struct range_lock *old = &locks->list[i];
+    for (; i < count && list[i].first < range->first; i++) {
+        const struct range_lock *old = &list[i];
         add(&making, old->first, MIN(old->last, range->first - 1), old->mode);
         if (old->last > range->last)
             break; /* it goes on behind the new one */
     }
     add(&making, range->first, range->last, range->mode);
-    for (; i < locks->count; i++) {
-        const struct range_lock *old = &locks->list[i];
+    for (; i < count; i++) {
+        const struct range_lock *old = &list[i];
         if (old->last > range->last)
             add(&making, MAX(old->first, range->last + 1), old->last, old->mode);
     }
-    if (making.count > RANGE_LOCKS_MAX)
+    return making.count;
+}
+
+int range_locks_set(struct range_locks *locks, const struct range_lock *range)
+{
+    struct range_lock list[RANGE_LOCKS_MAX + RANGE_SET_ADDS];
+    const uint32_t count = range_list_set(locks->list, locks->count, range, list);
+    if (count > RANGE_LOCKS_MAX)
         return -ENOLCK;
-    locks->count = making.count;
-    memcpy(locks->list, making.list, making.count * sizeof making.list[0]);
+    locks->count = count;
+    memcpy(locks->list, list, count * sizeof list[0]);
     return 0;
 }
 
@@ -102,6 +108,11 @@ const struct range_lock *range_locks_against(const struct range_lock *list, uint
 uint64_t range_locks_digest(const struct range_lock *list, uint32_t count)
 {
     return count ? hash_bytes(list, count * sizeof *list, 0) | 1 : 0;
+}
+
+uint64_t range_lock_hash(const struct range_lock *range)
+{
+    return hash_bytes(range, sizeof *range, 0);
 }
 
 uint32_t range_lock_mark(const struct range_lock *range)

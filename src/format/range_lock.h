@@ -24,7 +24,7 @@ struct range_lock {
 FORMAT_SIZE(struct range_lock, 24);
 
 /* Sorted; ranges neither overlap nor touch one of the same mode. So equal locks are equal bytes. */
-enum { RANGE_LOCKS_MAX = 250 };
+enum { RANGE_LOCKS_MAX = 250 }; /* in one row; an owner may have several (meta/range_held.c) */
 struct range_locks {
     uint32_t count;
     struct range_lock list[RANGE_LOCKS_MAX];
@@ -37,11 +37,17 @@ bool range_locks_are_valid(const struct range_lock *list, uint32_t count);
 /* Have the range in its mode, whatever parts of it were locked before. RANGE_FREE unlocks.
  * -ENOLCK: there would be too many ranges; nothing is changed. */
 must_check int range_locks_set(struct range_locks *locks, const struct range_lock *range);
+/* The same for a list of any length. ret_list has room for count + RANGE_SET_ADDS, and is not list.
+ * Returns its count. */
+enum { RANGE_SET_ADDS = 2 };
+uint32_t range_list_set(const struct range_lock *list, uint32_t count,
+                        const struct range_lock *range, struct range_lock *ret_list);
 /* The first range of another owner's list that does not allow range; NULL: there is none. */
 const struct range_lock *range_locks_against(const struct range_lock *list, uint32_t count,
                                              const struct range_lock *range);
 /* Do the two, of different owners, exclude each other? */
 bool range_lock_excludes(const struct range_lock *one, const struct range_lock *other);
+uint64_t range_lock_hash(const struct range_lock *range);
 /* A short sign of the range and its mode. Never 0. */
 uint32_t range_lock_mark(const struct range_lock *range);
 /* 0 if and only if nothing is locked. */

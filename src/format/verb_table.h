@@ -168,11 +168,14 @@ META_VERB(SYNC, sync, 63, READ, 0)
 META_VERB(TRUNCATE, truncate, 64, CHANGE, META_VERB_FREEING)
 /* ino, open_id = owner, META_LOCK_FLOCK, offset = first byte, size = last byte, mode = enum
  * range_mode, META_LOCK_WAITS, change = digest of what the owner has locked; 0: do not compare ->
- * nothing. -EAGAIN: another owner excludes it. With META_LOCK_WAITS, the client is then called when
+ * attr.change, without attr_valid: his new digest if his ranges lie in pieces, else 0.
+ * -EAGAIN: another owner excludes it. With META_LOCK_WAITS, the client is then called when
  * it may try again. -EIO: the owner has lost locks. -ENOLCK. For locks that last:
  * META_LOCK_LASTS, META_LOCK_TAKES, META_LOCK_RECLAIMS (-ENOENT). */
 META_VERB(LOCK, lock, 70, CHANGE, META_VERB_FREEING)
-/* As LOCK, but changes nothing -> tail: struct wire_lock that excludes it, or nothing */
+/* As LOCK, but changes nothing -> tail: struct wire_lock that excludes it, or nothing. With
+ * RANGE_FREE, if the owner's ranges lie in pieces: the first of these that has some of the
+ * bytes. */
 META_VERB(GETLOCK, getlock, 71, READ, 0)
 /* As LOCK, for one that waits, value = struct wire_chase -> tail: struct wire_chase.
  * With valid = LOCK_CALL_CLOSED: for one that was refused; found is of enum wire_holders. */

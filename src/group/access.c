@@ -3,9 +3,7 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/plant.h"
-#include "env/level.h"
 #include "group/group_internal.h"
-#include "store/level.h"
 
 int group_find_serving(struct group_host *host, enum map_group_kind kind, uint32_t id,
                        uint32_t epoch, bool for_write, struct group **ret_group)
@@ -284,8 +282,7 @@ void group_journal(struct group *group, const struct group_record *record)
     struct store *store = host_store(group->host);
     uint8_t *scratch = group->host->scratch;
     struct disk_group_record prefix;
-    const uint32_t level = PLANT(LEVEL_JOURNAL_EARLY) ? env_level() : store_level(store);
-    const struct record_form form = record_form_at(record, level, scratch + sizeof prefix);
+    const struct record_form form = record_form_of(record, scratch + sizeof prefix);
     prefix = (struct disk_group_record){.kind = form.kind, .group_kind = group->kind};
     memcpy(scratch, &prefix, sizeof prefix);
     const struct store_log_record row = {

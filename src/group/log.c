@@ -3,7 +3,6 @@
  * member which was away for a moment can be given. A ring indexed by seq; dense (I4). */
 #include "base/assert.h"
 #include "base/mem.h"
-#include "env/level.h"
 #include "format/sparse.h"
 #include "group/group_internal.h"
 
@@ -40,9 +39,9 @@ static uint64_t spare_bytes(const struct group_record *record)
     return record->data.buf ? record->data.buf->size - record->data.bytes : 0;
 }
 
-struct record_form record_form_at(const struct group_record *record, uint32_t level, uint8_t *room)
+struct record_form record_form_of(const struct group_record *record, uint8_t *room)
 {
-    const bool may = level >= FORMAT_LEVEL_SPARSE && record->kind == GROUP_RECORD_BATCH;
+    const bool may = record->kind == GROUP_RECORD_BATCH;
     const uint32_t bytes = may ? sparse_encode(record_payload(record), room) : 0;
     return bytes ? (struct record_form){DISK_GROUP_SPARSE_BATCH, slice_of(room, bytes)}
                  : (struct record_form){record->kind, record_payload(record)};
@@ -50,7 +49,7 @@ struct record_form record_form_at(const struct group_record *record, uint32_t le
 
 void record_form_plain(struct record_form *form, uint8_t *room)
 {
-    if (form->kind != DISK_GROUP_SPARSE_BATCH || env_level() < FORMAT_LEVEL_SPARSE)
+    if (form->kind != DISK_GROUP_SPARSE_BATCH)
         return;
     const int bytes = sparse_decode(form->payload, room, GROUP_PAYLOAD_MAX);
     if (bytes >= 0)

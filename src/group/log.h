@@ -50,8 +50,8 @@ struct record_form {
     uint32_t kind;
     struct slice payload;
 };
-/* The shortest form that the format level has. It may lie in room, of record->payload_bytes. */
-struct record_form record_form_at(const struct group_record *record, uint32_t level, uint8_t *room);
+/* The shortest form. It may lie in room, of record->payload_bytes. */
+struct record_form record_form_of(const struct group_record *record, uint8_t *room);
 /* Make a form plain, in room, of GROUP_PAYLOAD_MAX. One that this program cannot read stays as it
  * is, so its kind is none of enum group_record_kind. */
 void record_form_plain(struct record_form *form, uint8_t *room);

@@ -7,9 +7,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/plant.h"
-#include "env/level.h"
 #include "group/group_internal.h"
-#include "net/level.h"
 
 struct prepare {
     struct rpc_async async;
@@ -199,7 +197,7 @@ static void prepare_done(struct rpc_async *async)
 
 /* Put one record into the message. False if it does not fit behind what is there. */
 static bool pack(struct writer *tail, const struct group_record *record, struct buf_slice *payload,
-                 uint32_t count, uint32_t level)
+                 uint32_t count)
 {
     size_t blocks_room = round_up(record->extent_count * sizeof(uint32_t), 8);
     size_t need =
@@ -210,7 +208,7 @@ static bool pack(struct writer *tail, const struct group_record *record, struct 
         return false;
     assert(need <= writer_left(tail)); /* GROUP_PAYLOAD_MAX fits into GROUP_PREPARE_TAIL_MAX */
     uint8_t *place = tail->cursor + sizeof(struct wire_group_record);
-    const struct record_form form = record_form_at(record, level, place);
+    const struct record_form form = record_form_of(record, place);
     const struct wire_group_record row = {
         .seq = record->seq,
         .epoch = record->epoch,
@@ -242,12 +240,11 @@ static void send_prepare(struct group *group, struct member *member)
     struct buf_slice payload = {0};
     uint32_t count = 0;
     writer_init(&tail, tail_bytes, GROUP_PREPARE_TAIL_MAX);
-    const uint32_t level = PLANT(LEVEL_WIRE_EARLY) ? env_level() : rpc_level(group->host->rpc);
     uint64_t seq = member->sent_seq + 1;
     for (; seq <= group_last(group); seq++) {
         const struct group_record *record = log_at(&group->log, seq);
         assert(record); /* the log is trimmed below what members need (join.c) */
-        if (!pack(&tail, record, &payload, count, level))
+        if (!pack(&tail, record, &payload, count))
             break;
         count++;
     }

@@ -1,32 +1,84 @@
 /* SPDX-License-Identifier: MIT */
-/* The part of the check about file locks (L1 and L6 in range_row.c) and shared write leases (L5 in
- * writer.c). A lock whose file has gone is no finding, because it is swept away when the cluster
- * runs. */
+/* The part of the check about file locks (L1 and L6 in range_row.c, H1 to H3 in range_held.c) and
+ * shared write leases (L5 in writer.c). A lock whose file has gone is no finding, because it is
+ * swept away when the cluster runs. */
 #include "meta/fsck_internal.h"
 
 #include "base/mem.h"
+#include "meta/range_held.h"
 
 enum { OWNERS_MAX = 64 }; /* compared with those that follow them */
 
-/* are_kin: they may not even share a byte. */
-static bool excluded(const struct range_locks *one, const struct range_locks *other, bool are_kin)
-{
-    for (uint32_t i = 0; i < one->count; i++) {
-        struct range_lock range = one->list[i];
-        range.mode = are_kin ? RANGE_EXCLUSIVE : range.mode;
-        if (range_locks_against(other->list, other->count, &range))
-            return true;
-    }
-    return false;
-}
+struct holder {
+    struct range_owner owner;
+    uint32_t count;
+    struct range_lock *list;
+};
 
 struct pass {
     struct fsck *fsck;
     uint64_t ino; /* of the last row */
     uint32_t count;
-    struct range_owner owners[OWNERS_MAX];
-    struct range_locks locks[OWNERS_MAX];
+    struct holder holders[OWNERS_MAX];
 };
+
+/* Kin may not even share a byte. */
+static bool excluded(const struct holder *one, const struct holder *other)
+{
+    const bool are_kin = range_owner_is_kin(&one->owner, &other->owner);
+    for (uint32_t i = 0, j = 0; i < one->count && j < other->count;) {
+        struct range_lock range = one->list[i];
+        range.mode = are_kin ? RANGE_EXCLUSIVE : range.mode;
+        if (range_lock_excludes(&range, &other->list[j]))
+            return true;
+        if (range.last < other->list[j].last)
+            i++;
+        else
+            j++;
+    }
+    return false;
+}
+
+static void forget_holders(struct pass *pass)
+{
+    while (pass->count > 0)
+        mem_free(pass->holders[--pass->count].list);
+}
+
+static void add_ranges(struct holder *holder, struct slice value)
+{
+    holder->list = mem_realloc(holder->list, holder->count * sizeof *holder->list + value.bytes);
+    memcpy(holder->list + holder->count, value.data, value.bytes);
+    holder->count += value.bytes / sizeof *holder->list;
+}
+
+/* Add the ranges of the pieces that the row stands for. False: they are not what it says. */
+static may_yield bool add_pieces(struct fsck *fsck, struct holder *holder, struct slice row_key,
+                                 struct disk_lock_sum rest)
+{
+    struct store_iter *iter = store_iter_new(fsck_store(fsck, key_group(row_key)));
+    struct meta_key from, end;
+    struct slice key, value;
+    uint64_t first = 0; /* byte of the next piece */
+    bool fits = rest.count <= RANGE_HELD_MAX;
+    key_piece(&from, key_group(row_key), key_ino(row_key), &holder->owner, 0);
+    key_piece(&end, key_group(row_key), key_ino(row_key), &holder->owner, UINT64_MAX);
+    store_iter_seek(iter, key_slice(&from));
+    while (fits && store_iter_next(iter, key_slice(&end), &key, &value) > 0) {
+        const uint32_t before = holder->count;
+        if (!meta_row_is_valid(key, value))
+            continue; /* check_piece tells of it */
+        add_ranges(holder, value);
+        fits = holder->count <= rest.count && holder->list[before].first >= first &&
+               (before == 0 || range_locks_are_valid(&holder->list[before - 1], 2)) &&
+               (holder->count - before >= RANGE_PIECE_MIN || key_piece_seam(key) == RANGE_LAST_MAX);
+        first = key_piece_seam(key) + 1;
+    }
+    store_iter_free(iter);
+    for (uint32_t i = 0; i < holder->count; i++)
+        rest.sum -= range_lock_hash(&holder->list[i]);
+    return fits && holder->count == rest.count && rest.sum == 0;
+}
 
 static bool check_form(struct fsck *fsck, struct slice key, struct slice value)
 {
@@ -37,30 +89,52 @@ static bool check_form(struct fsck *fsck, struct slice key, struct slice value)
     return is_valid;
 }
 
-static void add_lock(void *context, struct slice key, struct slice value)
+static may_yield void add_lock(void *context, struct slice key, struct slice value)
 {
     struct pass *pass = context;
+    struct holder holder = {0};
+    struct disk_lock_sum sum;
     if (!check_form(pass->fsck, key, value))
         return;
     uint64_t ino = key_ino(key);
     if (ino != pass->ino)
-        pass->count = 0;
+        forget_holders(pass);
     pass->ino = ino;
-    if (pass->count == OWNERS_MAX)
+    key_lock_owner(key, &holder.owner);
+    memcpy(&sum, value.data, sizeof sum);
+    if (value.bytes != sizeof sum)
+        add_ranges(&holder, value);
+    else if (!add_pieces(pass->fsck, &holder, key, sum))
+        fsck_tell(pass->fsck, FSCK_ROW, "inode %llx, the pieces of the locks of session %llx",
+                  (unsigned long long)ino, (unsigned long long)holder.owner.session);
+    if (pass->count == OWNERS_MAX) {
+        mem_free(holder.list);
         return;
-    struct range_owner *owner = &pass->owners[pass->count];
-    struct range_locks *locks = &pass->locks[pass->count];
-    key_lock_owner(key, owner);
-    locks->count = value.bytes / sizeof locks->list[0];
-    memcpy(locks->list, value.data, value.bytes);
-    for (uint32_t i = 0; i < pass->count; i++) {
-        if (pass->owners[i].flock == owner->flock &&
-            excluded(&pass->locks[i], locks, range_owner_is_kin(&pass->owners[i], owner)))
-            fsck_tell(pass->fsck, FSCK_LOCKS, "inode %llx, sessions %llx and %llx",
-                      (unsigned long long)ino, (unsigned long long)pass->owners[i].session,
-                      (unsigned long long)owner->session);
     }
-    pass->count++;
+    for (const struct holder *other = pass->holders; other < pass->holders + pass->count; other++) {
+        if (other->owner.flock == holder.owner.flock && excluded(other, &holder))
+            fsck_tell(pass->fsck, FSCK_LOCKS, "inode %llx, sessions %llx and %llx",
+                      (unsigned long long)ino, (unsigned long long)other->owner.session,
+                      (unsigned long long)holder.owner.session);
+    }
+    pass->holders[pass->count++] = holder;
+}
+
+static may_yield void check_piece(void *context, struct slice key, struct slice value)
+{
+    struct fsck *fsck = context;
+    struct range_owner owner;
+    struct disk_lock_sum sum;
+    struct meta_key row;
+    if (!check_form(fsck, key, value))
+        return;
+    key_lock_owner(key, &owner);
+    key_lock(&row, key_group(key), key_ino(key), &owner);
+    const int bytes =
+        store_get(fsck_store(fsck, key_group(key)), key_slice(&row), &sum, sizeof sum);
+    if (bytes == -ENOENT || bytes == -ERANGE)
+        fsck_tell(fsck, FSCK_ROW, "inode %llx, a piece of locks that session %llx has not",
+                  (unsigned long long)key_ino(key), (unsigned long long)owner.session);
 }
 
 static may_yield void add_sharer(void *context, struct slice key, struct slice value)
@@ -78,14 +152,17 @@ static may_yield void add_sharer(void *context, struct slice key, struct slice v
 void meta_fsck_locks(struct fsck *fsck)
 {
     struct pass *pass = mem_zalloc(sizeof *pass);
-    const struct meta_fsck_rows locks = {add_lock, pass}, sharers = {add_sharer, fsck};
+    const struct meta_fsck_rows locks = {add_lock, pass}, pieces = {check_piece, fsck},
+                                sharers = {add_sharer, fsck};
     pass->fsck = fsck;
     for (uint32_t i = 0; i < fsck->view->header->group_count; i++) {
         uint32_t group = fsck->view->groups[i].id;
         if (fsck->view->groups[i].kind != MAP_GROUP_META)
             continue;
         meta_fsck_rows(fsck, group, META_TABLE_LOCK, META_TABLE_LOCK, &locks);
+        meta_fsck_rows(fsck, group, META_TABLE_PIECE, META_TABLE_PIECE, &pieces);
         meta_fsck_rows(fsck, group, META_TABLE_SHARER, META_TABLE_SHARER, &sharers);
     }
+    forget_holders(pass);
     mem_free(pass);
 }

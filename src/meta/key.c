@@ -63,28 +63,45 @@ void key_request(struct meta_key *key, uint32_t group, uint64_t session, uint32_
     be32_store(place + 8, slot);
 }
 
-void key_lock(struct meta_key *key, uint32_t group, uint64_t ino, const struct range_owner *owner)
+static void put_owner(uint8_t *place, uint64_t ino, const struct range_owner *owner)
 {
-    uint8_t *place =
-        begin(key, group, META_TABLE_LOCK, owner->lasts ? LASTING_KEY_BYTES : LOCK_KEY_BYTES);
     be64_store(place, ino);
     be64_store(place + 8, owner->session);
     be64_store(place + 16, owner->id);
     place[24] = owner->flock;
+}
+
+void key_lock(struct meta_key *key, uint32_t group, uint64_t ino, const struct range_owner *owner)
+{
+    uint8_t *place =
+        begin(key, group, META_TABLE_LOCK, owner->lasts ? LASTING_KEY_BYTES : LOCK_KEY_BYTES);
+    put_owner(place, ino, owner);
     if (owner->lasts)
         be64_store(place + LOCK_KEY_BYTES, owner->key);
 }
 
 void key_lock_owner(struct slice key, struct range_owner *ret_owner)
 {
-    const bool lasts = key.bytes == META_KEY_PREFIX + LASTING_KEY_BYTES;
-    assert(lasts || key.bytes == META_KEY_PREFIX + LOCK_KEY_BYTES);
     const uint8_t *place = (const uint8_t *)key.data + META_KEY_PREFIX;
+    const uint32_t bytes = key.bytes - META_KEY_PREFIX;
+    assert(bytes == LOCK_KEY_BYTES || bytes == LASTING_KEY_BYTES || bytes == PIECE_KEY_BYTES);
+    const bool lasts =
+        bytes == PIECE_KEY_BYTES ? place[LASTING_KEY_BYTES] : bytes == LASTING_KEY_BYTES;
     *ret_owner = (struct range_owner){.session = be64_load(place + 8),
                                       .id = be64_load(place + 16),
                                       .flock = place[24],
                                       .lasts = lasts,
                                       .key = lasts ? be64_load(place + LOCK_KEY_BYTES) : 0};
+}
+
+void key_piece(struct meta_key *key, uint32_t group, uint64_t ino, const struct range_owner *owner,
+               uint64_t seam)
+{
+    uint8_t *place = begin(key, group, META_TABLE_PIECE, PIECE_KEY_BYTES);
+    put_owner(place, ino, owner);
+    be64_store(place + LOCK_KEY_BYTES, owner->key);
+    place[LASTING_KEY_BYTES] = owner->lasts;
+    be64_store(place + PIECE_KEY_BYTES - 8, seam);
 }
 
 void key_sharer(struct meta_key *key, uint32_t group, uint64_t ino, uint64_t session)

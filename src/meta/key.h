@@ -12,6 +12,7 @@
 #include "meta/range_wait.h"
 
 enum { LOCK_KEY_BYTES = 25, LASTING_KEY_BYTES = 33 }; /* of a LOCK row, behind the prefix */
+enum { PIECE_KEY_BYTES = LASTING_KEY_BYTES + 9 };
 
 struct meta_key {
     uint32_t bytes;
@@ -47,7 +48,15 @@ void key_xattr(struct meta_key *key, uint32_t group, uint64_t ino, struct slice 
                uint32_t piece);
 void key_request(struct meta_key *key, uint32_t group, uint64_t session, uint32_t slot);
 void key_lock(struct meta_key *key, uint32_t group, uint64_t ino, const struct range_owner *owner);
+/* Of a key of LOCK or PIECE. */
 void key_lock_owner(struct slice key, struct range_owner *ret_owner);
+/* A row of PIECE. seam: the last byte of the piece. */
+void key_piece(struct meta_key *key, uint32_t group, uint64_t ino, const struct range_owner *owner,
+               uint64_t seam);
+static inline uint64_t key_piece_seam(struct slice key)
+{
+    return be64_load((const uint8_t *)key.data + META_KEY_PREFIX + PIECE_KEY_BYTES - 8);
+}
 void key_sharer(struct meta_key *key, uint32_t group, uint64_t ino, uint64_t session);
 uint64_t key_sharer_session(struct slice key);
 void key_txn(struct meta_key *key, uint32_t group, enum meta_table table,

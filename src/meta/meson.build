@@ -2,7 +2,7 @@ meta_lib = static_library('meta', files(
   'accessed.c', 'ancestor.c', 'below.c', 'changed.c', 'clone.c', 'cred.c', 'delegation.c', 'dispatch.c', 'feed.c', 'fsck.c', 'fsck_lock.c', 'fsck_txn.c', 'fsck_usage.c', 'key.c', 'lease.c', 'lock.c', 'lost.c', 'meta.c', 'name_inode.c', 'op.c', 'op_acl.c', 'op_batch.c', 'op_caller.c', 'op_create.c', 'op_delegate.c', 'op_feed.c', 'op_feed_step.c', 'op_grow.c',
   'op_holders.c', 'op_lock.c', 'op_lookup.c', 'op_open.c', 'op_parts.c', 'op_protect.c', 'op_quota.c', 'op_readdir.c', 'op_rename.c', 'op_setattr.c',
   'op_statfs.c', 'op_trash.c', 'op_truncate.c', 'op_unlink.c', 'op_volume.c', 'op_walk.c', 'op_xattr.c', 'open.c', 'orphan.c', 'participant.c', 'past.c', 'pins.c', 'quota.c', 'usage.c',
-  'mover.c', 'peer.c', 'range_row.c', 'range_wait.c', 'reaper.c', 'relocate.c', 'recall.c', 'replay.c', 'rival.c', 'row.c', 'serving.c',
+  'mover.c', 'peer.c', 'range_held.c', 'range_row.c', 'range_wait.c', 'reaper.c', 'relocate.c', 'recall.c', 'replay.c', 'rival.c', 'row.c', 'serving.c',
   'shard.c', 'splitter.c', 'sharer.c', 'schedule.c', 'snapshot.c', 'snapshot_row.c', 'steward.c', 'stranger.c', 'stray.c', 'take.c', 'trash.c', 'txn.c', 'txn_commit.c', 'txn_rows.c', 'writer.c',
 ), include_directories: inc)
 test('meta-replay', executable('meta_replay_test', files('key.c', 'replay.c', 'replay_test.c'),

@@ -2,12 +2,15 @@
 /* LOCK, GETLOCK, LOCK_CHASE: file locks (theory in range_row.c). */
 #include "base/mem.h"
 #include "base/plant.h"
+#include "env/level.h"
 #include "map/rights.h"
 #include "map/site.h"
 #include "meta/op.h"
 #include "meta/open.h"
 #include "meta/range_row.h"
 #include "meta/recall.h"
+#include "net/level.h"
+#include "store/level.h"
 
 enum { OWNERS_MAX = 4096, BLOCKERS_MAX = 16, KIN_MAX = 8 };
 
@@ -27,23 +30,16 @@ static int take_range(const struct meta_op *op, struct range_owner *ret_owner,
     return range_lock_is_valid(ret_range) ? 0 : -ERR_CORRUPT_WIRE;
 }
 
-/* The row of the same lasting owner in another session. */
-struct kin {
-    struct range_owner owner;
-    struct range_locks locks;
-};
-
 /* What stands against a lock, and what its owner has already. */
 struct look {
-    struct range_owner owner;
     struct range_lock range;
-    struct range_locks own;
+    struct range_held own;
     uint32_t owner_count;
     uint32_t blocker_count;
     struct range_owner blockers[BLOCKERS_MAX]; /* the first of them */
     struct range_lock blocked_by;              /* a range of the first */
-    uint32_t kin_count;                        /* rows that have some of the range */
-    struct kin *kin;                           /* the first KIN_MAX of them */
+    uint32_t kin_count;     /* rows of his other sessions that have some of the range */
+    struct range_held *kin; /* the first KIN_MAX of them */
 };
 
 static void look_free(struct look *look)
@@ -52,62 +48,48 @@ static void look_free(struct look *look)
     mem_free(look);
 }
 
-/* How many bytes of the range are locked in this mode at least. */
-static uint64_t bytes_held(const struct range_locks *locks, const struct range_lock *range,
-                           uint32_t mode)
+static may_yield int look_at(struct look *look, const struct range_held *held, uint64_t *seen_seq)
 {
-    uint64_t bytes = 0;
-    for (uint32_t i = 0; i < locks->count; i++) {
-        const struct range_lock *lock = &locks->list[i];
-        const uint64_t first = MAX(lock->first, range->first), last = MIN(lock->last, range->last);
-        bytes += first <= last && lock->mode >= mode ? last - first + 1 : 0;
-    }
-    return bytes;
-}
-
-static void look_at_kin(struct look *look, const struct range_rows *rows)
-{
-    if (bytes_held(&rows->locks, &look->range, RANGE_SHARED) == 0 || ++look->kin_count > KIN_MAX)
-        return;
-    look->kin = mem_realloc(look->kin, look->kin_count * sizeof *look->kin);
-    look->kin[look->kin_count - 1].owner = rows->owner;
-    look->kin[look->kin_count - 1].locks = rows->locks;
-}
-
-static void look_at(struct look *look, const struct range_rows *rows)
-{
+    struct range_lock found;
     look->owner_count++;
-    if (range_owner_is(&rows->owner, &look->owner)) {
-        look->own = rows->locks;
-        return;
+    if (range_owner_is(&held->owner, &look->own.owner)) {
+        look->own = *held;
+        return 0;
     }
-    if (range_owner_is_kin(&rows->owner, &look->owner)) {
-        look_at_kin(look, rows);
-        return;
+    if (range_owner_is_kin(&held->owner, &look->own.owner)) {
+        const int result = range_held_within(held, &look->range, seen_seq, &found);
+        if (result > 0 && ++look->kin_count <= KIN_MAX) {
+            look->kin = mem_realloc(look->kin, look->kin_count * sizeof *look->kin);
+            look->kin[look->kin_count - 1] = *held;
+        }
+        return MIN(result, 0);
     }
-    if (rows->owner.flock != look->owner.flock)
-        return;
-    const struct range_lock *against =
-        range_locks_against(rows->locks.list, rows->locks.count, &look->range);
-    if (!against || look->blocker_count == BLOCKERS_MAX)
-        return;
+    if (held->owner.flock != look->own.owner.flock || look->blocker_count == BLOCKERS_MAX)
+        return 0;
+    const int result = range_held_against(held, &look->range, seen_seq, &found);
+    if (result <= 0)
+        return result;
     if (look->blocker_count == 0)
-        look->blocked_by = *against;
-    look->blockers[look->blocker_count++] = rows->owner;
+        look->blocked_by = found;
+    look->blockers[look->blocker_count++] = held->owner;
+    return 0;
 }
 
 /* 0; -EIO: the owner has not what it believes to have (L4). End *ret_look with look_free. */
 static may_yield int look_up(struct meta_op *op, uint64_t *seen_seq, struct look **ret_look)
 {
     struct look *look = mem_zalloc(sizeof *look);
-    int result = take_range(op, &look->owner, &look->range);
+    look->own.mg = op->mg;
+    look->own.ino = op->req->ino;
+    int result = take_range(op, &look->own.owner, &look->range);
     if (result == 0) {
         struct range_rows *rows = range_rows_new(op->mg, op->req->ino);
-        while ((result = range_rows_next(rows, seen_seq)) > 0)
-            look_at(look, rows);
+        while ((result = range_rows_next(rows, seen_seq)) > 0 &&
+               (result = look_at(look, &rows->held, seen_seq)) == 0)
+            continue;
         range_rows_free(rows);
     }
-    uint64_t digest = range_locks_digest(look->own.list, look->own.count);
+    const uint64_t digest = range_held_digest(&look->own);
     if (result == 0 && op->req->change != 0 && op->req->change != digest &&
         !PLANT(META_LOCK_LOSS_HIDDEN))
         result = -EIO;
@@ -118,61 +100,58 @@ static may_yield int look_up(struct meta_op *op, uint64_t *seen_seq, struct look
     return result;
 }
 
-static void put_row(struct meta_op *op, struct meta_txn *txn, const struct range_owner *owner,
-                    const struct range_locks *locks)
-{
-    struct meta_key key;
-    key_lock(&key, op->mg->id, op->req->ino, owner);
-    if (locks->count > 0)
-        txn_put(txn, key_slice(&key), slice_of(locks->list, locks->count * sizeof locks->list[0]));
-    else
-        txn_del(txn, key_slice(&key));
-    if (op->req->mode != RANGE_EXCLUSIVE) /* perhaps there is less than before */
-        txn->unlocked_ino = op->req->ino;
-}
-
-/* Has he the whole range already? By L6 no byte is counted twice. */
-static bool has_range(const struct look *look)
+/* -ENOENT unless he has the whole range already. By L6 no byte is counted twice. */
+static may_yield int check_reclaim(const struct look *look, uint64_t *seen_seq)
 {
     const struct range_lock *range = &look->range;
-    uint64_t bytes = bytes_held(&look->own, range, range->mode);
-    for (uint32_t i = 0; i < look->kin_count; i++)
-        bytes += bytes_held(&look->kin[i].locks, range, range->mode);
-    return bytes == range->last - range->first + 1;
+    uint64_t bytes = 0;
+    int result = range_held_add_bytes(&look->own, range, seen_seq, &bytes);
+    for (uint32_t i = 0; i < look->kin_count && result == 0; i++)
+        result = range_held_add_bytes(&look->kin[i], range, seen_seq, &bytes);
+    return result == 0 && bytes != range->last - range->first + 1 ? -ENOENT : result;
+}
+
+/* V1 in map/level.c. The record goes to our disk, and to the members. */
+static bool level_has_pieces(const struct meta_op *op)
+{
+    const uint32_t level =
+        MIN(store_level(group_store(op->mg->group)), rpc_level(op->service->rpc));
+    return (PLANT(LEVEL_PIECES_EARLY) ? env_level() : level) >= FORMAT_LEVEL_PIECES;
 }
 
 /* L6. Take the range out of his other rows, as look has them. */
-static int trim_kin(const struct meta_op *op, struct look *look)
+static may_yield int trim_kin(const struct meta_op *op, struct meta_txn *txn, struct look *look)
 {
     const struct range_lock gone = {.first = look->range.first, .last = look->range.last};
-    int result = 0;
     if (look->range.mode == RANGE_FREE && !(op->req->flags & META_LOCK_TAKES))
         look->kin_count = 0; /* L7 */
     if (look->kin_count > KIN_MAX)
         return -ENOLCK;
-    if ((op->req->flags & META_LOCK_RECLAIMS) && !has_range(look))
-        return -ENOENT;
+    int result = op->req->flags & META_LOCK_RECLAIMS ? check_reclaim(look, &txn->seen_seq) : 0;
     for (uint32_t i = 0; i < look->kin_count && result == 0; i++)
-        result = range_locks_set(&look->kin[i].locks, &gone);
+        result = range_held_set(&look->kin[i], txn, &gone, level_has_pieces(op));
     return result;
 }
 
-static int change_rows(struct meta_op *op, struct meta_txn *txn, struct look *look)
+static may_yield int change_rows(struct meta_op *op, struct meta_txn *txn, struct look *look)
 {
-    const uint64_t before = range_locks_digest(look->own.list, look->own.count);
+    const bool is_new = range_held_digest(&look->own) == 0;
+    const bool may_make_pieces =
+        level_has_pieces(op) && op->request->peer_level >= FORMAT_LEVEL_PIECES;
     const uint32_t owners_max = look->kin_count ? 2 * OWNERS_MAX : OWNERS_MAX; /* all can move */
-    int result = trim_kin(op, look);
-    if (result == 0 && before == 0 && look->range.mode != RANGE_FREE &&
-        look->owner_count >= owners_max)
+    int result = trim_kin(op, txn, look);
+    if (result == 0 && is_new && look->range.mode != RANGE_FREE && look->owner_count >= owners_max)
         return -ENOLCK;
     if (result == 0)
-        result = range_locks_set(&look->own, &look->range);
+        result = range_held_set(&look->own, txn, &look->range, may_make_pieces);
     if (result < 0)
         return result;
-    for (uint32_t i = 0; i < look->kin_count; i++)
-        put_row(op, txn, &look->kin[i].owner, &look->kin[i].locks);
-    if (range_locks_digest(look->own.list, look->own.count) != before)
-        put_row(op, txn, &look->owner, &look->own);
+    if (txn->batch.used > RANGE_RECORD_BYTES_MAX) /* only with kin */
+        return -ENOLCK;
+    if (!txn_empty(txn) && look->range.mode != RANGE_EXCLUSIVE) /* perhaps there is less now */
+        txn->unlocked_ino = op->req->ino;
+    if (range_held_has_pieces(&look->own))
+        op->rep.attr.change = range_held_digest(&look->own); /* the request's row keeps attr */
     return 0;
 }
 
@@ -222,10 +201,10 @@ may_yield int op_lock(struct meta_op *op, struct meta_txn *txn)
     } else if (look->blocker_count > 0 && !PLANT(META_LOCKS_SHARED)) { /* L1 */
         result = op->req->flags & META_LOCK_RECLAIMS ? -ENOENT : -EAGAIN;
         if ((op->req->flags & META_LOCK_WAITS) &&
-            range_waits_add(&op->mg->waits, op->req->ino, &look->owner, &look->range))
+            range_waits_add(&op->mg->waits, op->req->ino, &look->own.owner, &look->range))
             range_wake(op->mg, op->req->ino);
     } else {
-        range_waits_remove(&op->mg->waits, op->req->ino, &look->owner, &look->range);
+        range_waits_remove(&op->mg->waits, op->req->ino, &look->own.owner, &look->range);
         result = change_rows(op, txn, look);
     }
     look_free(look);
@@ -245,16 +224,16 @@ may_yield int op_getlock(struct meta_op *op)
         result = look_up(op, &op->seen_seq, &look);
     if (result < 0)
         return result;
-    if (look->blocker_count > 0) {
-        const struct wire_lock found = {
-            .session = look->blockers[0].session,
-            .owner = look->blockers[0].id,
-            .range = look->blocked_by,
-        };
-        memcpy(peer_bytes_add(&op->tail, sizeof found), &found, sizeof found);
+    struct wire_lock found = {look->blockers[0].session, look->blockers[0].id, look->blocked_by};
+    result = look->blocker_count > 0;
+    if (look->range.mode == RANGE_FREE && range_held_has_pieces(&look->own)) {
+        found = (struct wire_lock){.session = look->own.owner.session, .owner = look->own.owner.id};
+        result = range_held_within(&look->own, &look->range, &op->seen_seq, &found.range);
     }
+    if (result > 0)
+        memcpy(peer_bytes_add(&op->tail, sizeof found), &found, sizeof found);
     look_free(look);
-    return 0;
+    return MIN(result, 0);
 }
 
 /* ---- deadlocks (theory in client/deadlock.c) ------------------------------------------------ */

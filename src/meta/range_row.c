@@ -5,9 +5,10 @@
  * not survive that of the program, mount or machine that has it.
  *
  * Way. Locks are rows of the inode's group, one for each owner, changed by the verb LOCK under the
- * inode's lock. So each member has them, and so does the next primary, before it answers anybody.
- * Who waits is in the memory of the primary only (range_wait.c). It gives nobody a lock that he has
- * not asked for just now: when a lock goes, it calls those who may try.
+ * inode's lock. A row with many ranges has pieces (range_held.c), which come and go with it. So
+ * each member has them, and so does the next primary, before it answers anybody. Who waits is in
+ * the memory of the primary only (range_wait.c). It gives nobody a lock that he has not asked for
+ * just now: when a lock goes, it calls those who may try.
  *
  *     client: LOCK ----> refused, and in the queue
  *                        another one's LOCK (unlock) commits
@@ -45,10 +46,10 @@
  * The primary dies: the next one has the rows; clients ask again when they get the new map. All
  * servers die: locks that were not yet on disk are lost, and L4 tells their owners.
  *
- * Limits. RANGE_LOCKS_MAX ranges of an owner, OWNERS_MAX owners of locks on a file: ENOLCK. A call
+ * Limits. RANGE_HELD_MAX ranges of an owner, OWNERS_MAX owners of locks on a file: ENOLCK. A call
  * that is lost costs who waits some seconds: clients ask again by themselves. A range that lies in
- * more than KIN_MAX other sessions is not moved: ENOLCK. A lasting lock does not keep a file that
- * has lost its last name.
+ * more than KIN_MAX other sessions, or in more of their pieces than one record can change, is not
+ * moved: ENOLCK. A lasting lock does not keep a file that has lost its last name.
  *
  * Not here. The verbs (op_lock.c), deadlocks (client/deadlock.c). */
 #include "meta/range_row.h"
@@ -61,6 +62,7 @@
 #include "meta/txn.h"
 
 enum { CALLS_MAX = 16, SWEPT_MAX = 1024 /* rows in one record */ };
+static_assert((int)RANGE_PIECES_MAX < SWEPT_MAX, "an owner goes in one record");
 enum { ABSENT_MAX = 65536 };
 #define CALL_NS        NS_PER_S
 #define SWEEP_RETRY_NS (2 * NS_PER_S)
@@ -71,7 +73,8 @@ struct range_rows *range_rows_new(struct meta_group *mg, uint64_t ino)
 {
     struct range_rows *rows = mem_zalloc(sizeof *rows);
     struct meta_key from;
-    rows->mg = mg;
+    rows->held.mg = mg;
+    rows->held.ino = ino;
     rows->iter = group_iter_new(mg->group);
     key_of_ino(&from, mg->id, META_TABLE_LOCK, ino);
     key_of_ino(&rows->end, mg->id, META_TABLE_LOCK, ino + 1);
@@ -91,12 +94,8 @@ int range_rows_next(struct range_rows *rows, uint64_t *seen_seq)
     int result = group_iter_next(rows->iter, key_slice(&rows->end), &key, &value, seen_seq);
     if (result <= 0)
         return result;
-    if (!meta_row_is_valid(key, value))
-        return -ERR_CORRUPT_DISK;
-    key_lock_owner(key, &rows->owner);
-    rows->locks.count = value.bytes / sizeof rows->locks.list[0];
-    memcpy(rows->locks.list, value.data, value.bytes);
-    return 1;
+    result = range_held_take(&rows->held, key, value);
+    return result < 0 ? result : 1;
 }
 
 /* ---- calling ------------------------------------------------------------------------------ */
@@ -111,8 +110,9 @@ static may_yield int choose(struct meta_group *mg, uint64_t ino, struct range_ca
     uint64_t seen_seq = 0, round = range_waits_begin(&mg->waits);
     struct range_rows *rows = range_rows_new(mg, ino);
     int result;
-    while ((result = range_rows_next(rows, &seen_seq)) > 0)
-        range_waits_hold(&mg->waits, round, ino, &rows->owner, &rows->locks);
+    while ((result = range_rows_next(rows, &seen_seq)) > 0 &&
+           (result = range_held_block(&rows->held, round, &seen_seq)) == 0)
+        continue;
     range_rows_free(rows);
     if (result == 0 && !mg->dead)
         result = (int)range_waits_end(&mg->waits, round, ino, calls, CALLS_MAX);
@@ -254,38 +254,53 @@ static bool is_left(struct meta_group *mg, uint64_t ino, const struct range_owne
     return !owner->lasts || has_run_out(mg, owner->session);
 }
 
-/* Remove what is left on an inode, which may be gone itself. 1: there may be more; 0: that was all;
- * or errors of a transaction. */
+/* Delete the rows that are left, as far as a record has room. Returns the count of their owners, or
+ * errors of range_held_set. */
+static may_yield int delete_left(struct meta_txn *txn, uint64_t ino, bool *ret_more)
+{
+    static const struct range_lock everything = {.last = RANGE_LAST_MAX};
+    struct range_rows *rows = range_rows_new(txn->mg, ino);
+    int result, count = 0;
+    while ((result = range_rows_next(rows, &txn->seen_seq)) > 0) {
+        if (!is_left(txn->mg, ino, &rows->held.owner))
+            continue;
+        if (txn->batch.count + range_held_rows_max(&rows->held) > SWEPT_MAX &&
+            !PLANT(META_LOCKS_LEFT_AT_ONCE))
+            break;
+        result = range_held_set(&rows->held, txn, &everything, false);
+        if (result < 0)
+            break;
+        count++;
+    }
+    range_rows_free(rows);
+    if (result >= 0)
+        *ret_more = result > 0;
+    return result < 0 ? result : count;
+}
+
+/* Remove what is left on an inode, which may be gone itself. 1: there is more; 0: that was all; or
+ * errors of a transaction. */
 static may_yield int sweep_inode(struct meta_group *mg, uint64_t ino)
 {
     struct meta_txn txn;
     struct disk_inode inode;
     struct meta_key key;
-    uint32_t count = 0;
+    bool more = false;
     txn_begin(&txn, mg, 0, env_now_ns() + META_OP_PATIENCE_NS);
     key_of_ino(&key, mg->id, META_TABLE_INODE, ino);
     int result = txn_lock_get(&txn, key_slice(&key), &inode, sizeof inode); /* L3 */
-    if (result >= 0 || result == -ENOENT) {
-        struct range_rows *rows = range_rows_new(mg, ino);
-        while ((count < SWEPT_MAX || PLANT(META_LOCKS_LEFT_AT_ONCE)) &&
-               (result = range_rows_next(rows, &txn.seen_seq)) > 0) {
-            if (!is_left(mg, ino, &rows->owner))
-                continue;
-            key_lock(&key, mg->id, ino, &rows->owner);
-            txn_del(&txn, key_slice(&key));
-            count++;
-        }
-        range_rows_free(rows);
-    }
-    if (result >= 0 && count > 0)
+    if (result >= 0 || result == -ENOENT)
+        result = delete_left(&txn, ino, &more);
+    const int count = result;
+    if (count > 0)
         result = txn_commit(&txn);
     txn_end(&txn);
     if (result == 0 && count > 0) {
-        log_info("meta-locks-gone", "ino=%llx owners=%u why=\"their sessions have ended\"",
+        log_info("meta-locks-gone", "ino=%llx owners=%d why=\"their sessions have ended\"",
                  (unsigned long long)ino, count);
         range_wake(mg, ino);
     }
-    return result < 0 ? result : count == SWEPT_MAX;
+    return result < 0 ? result : more;
 }
 
 /* The next inode, from *ino on, with locks that are left. 1: it is in *ino; 0: there is none. */

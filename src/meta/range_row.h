@@ -5,15 +5,13 @@
 /* File locks as rows of the inode's group, and what happens when some go (theory in range_row.c).
  * */
 
-#include "meta/meta_internal.h"
+#include "meta/range_held.h"
 
 /* Goes over the owners of locks on an inode. */
 struct range_rows {
-    struct meta_group *mg;
     struct group_iter *iter;
     struct meta_key end;
-    struct range_owner owner; /* of the present row, */
-    struct range_locks locks; /* and what he has */
+    struct range_held held; /* the present row */
 };
 struct range_rows *range_rows_new(struct meta_group *mg, uint64_t ino);
 void range_rows_free(struct range_rows *rows);

@@ -103,16 +103,33 @@ uint64_t range_waits_begin(struct range_waits *waits)
     return ++waits->rounds;
 }
 
+static bool may_block(const struct range_wait *wait, uint64_t ino, const struct range_owner *holder)
+{
+    return wait->ino == ino && wait->owner.flock == holder->flock &&
+           !range_owner_is(&wait->owner, holder) && !range_owner_is_kin(&wait->owner, holder);
+}
+
 void range_waits_hold(struct range_waits *waits, uint64_t round, uint64_t ino,
                       const struct range_owner *holder, const struct range_locks *locks)
 {
     struct range_wait *wait;
     list_for_each (wait, &waits->list, link) {
-        if (wait->ino == ino && wait->owner.flock == holder->flock &&
-            !range_owner_is(&wait->owner, holder) && !range_owner_is_kin(&wait->owner, holder) &&
+        if (may_block(wait, ino, holder) &&
             range_locks_against(locks->list, locks->count, &wait->range))
             wait->blocked = MAX(wait->blocked, round); /* rounds overlap if they wait for rows */
     }
+}
+
+uint64_t range_waits_wanted(const struct range_waits *waits, uint64_t round, uint64_t ino,
+                            const struct range_owner *holder, uint64_t from)
+{
+    const struct range_wait *wait;
+    uint64_t first = UINT64_MAX;
+    list_for_each (wait, &waits->list, link) {
+        if (may_block(wait, ino, holder) && wait->blocked < round && wait->range.last >= from)
+            first = MIN(first, MAX(wait->range.first, from));
+    }
+    return first;
 }
 
 static bool excluded(const struct range_call *calls, uint32_t count, const struct range_wait *wait)

@@ -52,6 +52,10 @@ bool range_waits_any(const struct range_waits *waits, uint64_t ino);
 uint64_t range_waits_begin(struct range_waits *waits);
 void range_waits_hold(struct range_waits *waits, uint64_t round, uint64_t ino,
                       const struct range_owner *holder, const struct range_locks *locks);
+/* For a holder who is named in parts: the first byte, from `from` on, that he may keep from one who
+ * is not known to be blocked yet. Beyond RANGE_LAST_MAX: there is none. */
+uint64_t range_waits_wanted(const struct range_waits *waits, uint64_t round, uint64_t ino,
+                            const struct range_owner *holder, uint64_t from);
 struct range_call {
     struct range_owner owner;
     struct range_lock range;

@@ -17,6 +17,28 @@ static bool locks_are_valid(struct slice value)
     return range_locks_are_valid(locks.list, value.bytes / sizeof locks.list[0]);
 }
 
+static bool lock_sum_is_valid(struct slice value)
+{
+    struct disk_lock_sum sum;
+    if (value.bytes != sizeof sum)
+        return false;
+    memcpy(&sum, value.data, sizeof sum);
+    return sum.count > 0 && sum.zero == 0;
+}
+
+static bool piece_is_valid(struct slice key, struct slice value)
+{
+    struct range_lock last;
+    if (key.bytes != META_KEY_PREFIX + PIECE_KEY_BYTES || key_piece_seam(key) > RANGE_LAST_MAX)
+        return false;
+    if (!value.data)
+        return true;
+    if (!locks_are_valid(value))
+        return false;
+    memcpy(&last, (const uint8_t *)value.data + value.bytes - sizeof last, sizeof last);
+    return last.last <= key_piece_seam(key);
+}
+
 static bool past_is_valid(struct slice key, struct slice value)
 {
     struct snapshot_id last;
@@ -71,7 +93,9 @@ bool meta_row_is_valid(struct slice key, struct slice value)
         return bytes == 12 && is_sized(value, sizeof(struct quota_amount));
     case META_TABLE_LOCK:
         return (bytes == LOCK_KEY_BYTES || bytes == LASTING_KEY_BYTES) &&
-               (!value.data || locks_are_valid(value));
+               (!value.data || locks_are_valid(value) || lock_sum_is_valid(value));
+    case META_TABLE_PIECE:
+        return piece_is_valid(key, value);
     case META_TABLE_SHARER:
         return bytes == 16 && is_sized(value, 0);
     case META_TABLE_PAST:

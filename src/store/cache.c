@@ -194,7 +194,7 @@ static may_yield int load(struct store *store, struct cache_node *node, uint32_t
 {
     int result = copies_read(store, &node->pointer, node->bytes);
     if (result == 0)
-        result = disk_tree_node_check(node->bytes, store->store_id, level, store->level);
+        result = disk_tree_node_check(node->bytes, store->store_id, level);
     return result;
 }
 

@@ -52,7 +52,7 @@ static void try_open(void *arg)
     struct cache_node *leaf;
     if (trial->checkpoints &&
         cache_get(world->store, &store_tree(world->store)->root, 0, &leaf) == 0) {
-        CHECK(world, node_value(leaf->bytes, 0).is_sparse == trial->raises);
+        CHECK(world, node_value(leaf->bytes, 0).is_sparse);
         cache_put(world->store, leaf);
     }
 }

@@ -88,7 +88,7 @@ static may_yield int force_segment(struct store *store, const struct tree *tree,
         for (uint32_t i = 0; i + NODE_BLOCKS <= blocks && i < CHUNK_NODES * NODE_BLOCKS; i++) {
             const uint8_t *node = chunk + i * STORE_BLOCK_BYTES;
             uint8_t key[NODE_KEY_MAX];
-            if (disk_tree_node_check(node, store->store_id, node_level(node), store->level) < 0)
+            if (disk_tree_node_check(node, store->store_id, node_level(node)) < 0)
                 continue;
             struct slice first = slice_of(key, node_key(node, 0, key));
             result = tree_contains(store, tree, first, node_level(node), start + at + i);

@@ -20,8 +20,7 @@
  *      the accounting.
  * TM6  One stage (both copies of 8 nodes) is being written while the next one is filled, and a few
  *      leaves are being read (read_ahead.c). More I/O at once would keep the journal waiting.
- * TM7  A changed row is stored without its zeroes if the store's level allows that. The superblock
- *      takes the level after the merge, so it covers all rows. Other rows keep their form.
+ * TM7  A changed row is stored without its zeroes. Other rows keep their form.
  */
 #include "store/store_internal.h"
 
@@ -313,10 +312,8 @@ static may_yield int add_row(struct merge *merge)
     if (!row->value)
         return 0;
     const struct slice plain = slice_of(row->value, row->value_bytes);
-    const bool may =
-        merge->store->level >= FORMAT_LEVEL_SPARSE || PLANT(LEVEL_TREE_EARLY); /* TM7 */
     assert(plain.bytes <= sizeof merge->sparse);
-    const uint32_t bytes = may ? sparse_encode(plain, merge->sparse) : 0;
+    const uint32_t bytes = sparse_encode(plain, merge->sparse); /* TM7 */
     const struct node_value value = {bytes ? slice_of(merge->sparse, bytes) : plain, bytes > 0};
     return builder_add(merge, 0, memtable_key(row), value);
 }

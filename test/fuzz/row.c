@@ -36,9 +36,10 @@ static void use_row(struct slice key, struct slice value)
     uint8_t past_table;
     if (meta_row_is_valid(key, value)) {
         uint8_t table = key_table(key);
-        if (table == META_TABLE_LOCK) {
+        if (table == META_TABLE_LOCK || table == META_TABLE_PIECE) {
             key_lock_owner(key, &range_owner);
-            use_locks(value);
+            if (value.bytes != sizeof(struct disk_lock_sum))
+                use_locks(value);
         }
         if (table == META_TABLE_PREPARED || table == META_TABLE_DECIDED)
             key_txn_id(key, &txn);
@@ -145,6 +146,9 @@ static void make_meta(void)
     key_txn(&key, GROUP, META_TABLE_DECIDED, &txn);
     put_row(&writer, key_slice(&key), 4);
     key_lock(&key, GROUP, INO, &owner);
+    fuzz_put(&writer, key.data, key.bytes);
+    fuzz_put(&writer, &lock, sizeof lock);
+    key_piece(&key, GROUP, INO, &owner, RANGE_LAST_MAX);
     fuzz_put(&writer, key.data, key.bytes);
     fuzz_put(&writer, &lock, sizeof lock);
     assert(writer_ok(&writer));

@@ -22,13 +22,15 @@ static const struct part {
     bool (*make)(struct run *run);
     bool (*check)(struct run *run);
     const char *files[PART_FILES_MAX];
+    uint32_t first_level; /* that has it; 0: all have */
 } parts[] = {
-    {"disks", disks_make, disks_check, {"disks", "messages"}},
-    {"stores", stores_make, stores_check, {"zoned", "encrypted", "zoned-encrypted"}},
-    {"sites", sites_make, sites_check, {"site-a", "site-b"}},
-    {"bucket", bucket_make, bucket_check, {"bucket"}},
-    {"features", features_make, features_check, {"features"}},
-    {"line", line_make, line_check, {"line"}},
+    {"disks", disks_make, disks_check, {"disks", "messages"}, 0},
+    {"stores", stores_make, stores_check, {"zoned", "encrypted", "zoned-encrypted"}, 0},
+    {"sites", sites_make, sites_check, {"site-a", "site-b"}, 0},
+    {"bucket", bucket_make, bucket_check, {"bucket"}, 0},
+    {"features", features_make, features_check, {"features"}, 0},
+    {"line", line_make, line_check, {"line"}, 0},
+    {"locks", locks_make, locks_check, {"locks"}, FORMAT_LEVEL_PIECES},
 };
 
 /* The files of a part come from one run. So a released part is made as a whole, or not at all. */
@@ -49,6 +51,8 @@ static bool all_parts_pass(const struct run *first, bool makes)
 {
     static struct run run;
     for (uint32_t i = 0; i < ARRAY_COUNT(parts); i++) {
+        if (first->level < parts[i].first_level)
+            continue;
         run = *first;
         if (!(makes ? make_part(&parts[i], &run) : parts[i].check(&run))) {
             printf("level %u: the part \"%s\" has failed\n", run.level, parts[i].name);

@@ -44,6 +44,8 @@ bool features_make(struct run *run);
 bool features_check(struct run *run);
 bool line_make(struct run *run);
 bool line_check(struct run *run);
+bool locks_make(struct run *run);
+bool locks_check(struct run *run);
 bool sites_make(struct run *run);
 bool sites_check(struct run *run);
 bool stores_make(struct run *run);

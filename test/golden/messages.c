@@ -172,7 +172,7 @@ static void decode_all(struct run *run)
         EXPECT(!view || view->header->level == run->level);
         map_view_put(view);
     }
-    EXPECT(maps > 0 && rafts > 0 && (sparse > 0) == (run->level >= FORMAT_LEVEL_SPARSE));
+    EXPECT(maps > 0 && rafts > 0 && sparse > 0);
     free(room);
 }
 

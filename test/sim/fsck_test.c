@@ -378,6 +378,33 @@ static void locks(struct run *run)
     add_lock(run, 1);
     add_lock(run, 2);
 }
+static const struct range_lock in_piece = {.first = 9, .last = 19, .mode = RANGE_SHARED};
+static void piece_alone(struct run *run)
+{
+    const struct range_owner owner = {.session = 3};
+    struct edit *edit = add_edit(run);
+    key_piece(&edit->key, group_of(run, run->places.file), run->places.file, &owner,
+              RANGE_LAST_MAX);
+    set_value(edit, &in_piece, sizeof in_piece);
+}
+static void add_pieces(struct run *run, uint64_t sum)
+{
+    const struct disk_lock_sum row = {.sum = sum, .count = 1};
+    const struct range_owner owner = {.session = 3};
+    struct edit *edit = add_edit(run);
+    key_lock(&edit->key, group_of(run, run->places.file), run->places.file, &owner);
+    set_value(edit, &row, sizeof row);
+    piece_alone(run);
+}
+static void piece_differs(struct run *run)
+{
+    add_pieces(run, 1);
+}
+static void piece_locks(struct run *run)
+{
+    add_lock(run, 1);
+    add_pieces(run, range_lock_hash(&in_piece));
+}
 static void doubt(struct run *run)
 {
     const struct wire_txn_id txn = {.group = 1, .epoch = 1, .number = 99};
@@ -449,6 +476,9 @@ static const struct {
     {xattrs, FSCK_XATTRS},
     {xattr_torn, FSCK_XATTR_TORN},
     {locks, FSCK_LOCKS},
+    {piece_locks, FSCK_LOCKS},
+    {piece_alone, FSCK_ROW},
+    {piece_differs, FSCK_ROW},
     {inline_lost, FSCK_INLINE},
     {inline_symlink, FSCK_INLINE},
     {row_short, FSCK_ROW},

@@ -16,6 +16,7 @@
  * after it has handed over, so the other version always replays its journal. */
 #include "upgrade.h"
 
+#include "client/client_lock.h"
 #include "env/level.h"
 #include "map/admin.h"
 #include "world.h"
@@ -75,6 +76,23 @@ static may_yield void finalize_fiber(void *arg)
     world->upgrade.asking--;
 }
 
+/* All servers know the new level, and the cluster is not at it. Damage may fail a call. */
+static may_yield void try_new_formats(struct world *world)
+{
+    const uint64_t ino = world_new_file(world, world->client, "ranges", 0);
+    struct client_file *file;
+    int result = 0;
+    if (!ino || client_open(world->client, &world_root, ino, &file) < 0)
+        return;
+    for (uint64_t i = 0; i <= RANGE_LOCKS_MAX && result == 0; i++) {
+        const struct client_lock lock = {.owner = 1, .range = {2 * i, 2 * i, RANGE_SHARED, 0}};
+        result = client_lock(file, &lock, NULL);
+    }
+    if (result == 0)
+        world_fail(world, "locks lie in pieces before finalize");
+    (void)client_release(file); /* ends the locks */
+}
+
 static may_yield uint32_t step_forth(struct world *world)
 {
     struct upgrade *upgrade = &world->upgrade;
@@ -85,6 +103,8 @@ static may_yield uint32_t step_forth(struct world *world)
                        world->cluster.members[node].id);
         return node;
     }
+    if (!upgrade->may_be_final && !world->scenario.everything)
+        try_new_formats(world);
     upgrade->may_be_final = true;
     upgrade->asking++;
     fiber_spawn("finalize", finalize_fiber, world);

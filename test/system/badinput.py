@@ -42,6 +42,7 @@ def bad_messages():
     yield "nothing", b"", False
     yield "empty body", message(b""), True
     yield "body shorter than it says", message(hello(bytes(16), fixed_bytes=4096)), True
+    yield "a client two levels behind", message(hello(bytes(16), level=1)), True
     yield "another cluster", message(hello(b"\x77" * 16)), True
     for kind in (2, 10, 11, 12, 14, 20, 21, 40, 43, 52, 63, 80, 82, 100, 101, 104):
         yield f"type {kind} before HELLO", message(rng.randbytes(128), kind=kind), False

@@ -29,7 +29,7 @@ BUILD = os.path.abspath(os.environ.get("CLAUDEFS_BUILD", os.path.join(ROOT, "bui
 CLAUDEFS = os.path.join(BUILD, "src", "cmd", "claudefs")
 CLAUDEFSD = os.path.join(BUILD, "src", "cmd", "claudefsd")
 SKIPPED = 77
-OLD, NEW = 1, 2  # format levels
+OLD, NEW = 2, 3  # format levels
 sys.path.append(os.path.join(ROOT, "tools"))  # for pages.py
 
 # The keys of the clusters that this process makes. It may start others that import this, and kill them:

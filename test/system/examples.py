@@ -652,8 +652,8 @@ def two_demos(world):
 def rehearsal(world):
     world.boot("laptop", 9)
     page = world.read("docs/upgrade.md", "laptop")
-    shows(page.to("upgrade status"), "format level 1.", "new version on node3")
-    shows(page.to("upgrade finalize"), "level 2 now")
+    shows(page.to("upgrade status"), "format level 2.", "new version on node3")
+    shows(page.to("upgrade finalize"), "level 3 now")
     page.rest()
 
 

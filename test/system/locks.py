@@ -82,6 +82,11 @@ class Program:
         found, _, first, count, pid = struct.unpack(FLOCK, answer)
         return (found, first, count, pid)
 
+    def do_records(self, name, kind, first, end):
+        """Lock or unlock every second byte."""
+        for number in range(first, end):
+            self.do_lock(name, kind, 2 * number, 1)
+
     def do_count(self, name, place, rounds):
         """Add 1 to the number at a place of the file, so many times, each time under a lock."""
         fd = self.fds[name]
@@ -457,8 +462,10 @@ def test_servers(demo, paths, meanwhile):
     """Locks survive the death of each server, one after the other. meanwhile() uses a long wait."""
     one, two = programs(paths)
     same(one("lock", "f", WRITE), 0, "lock")
+    same(one("records", "f", FREE, 1, 600), 0, "split it into many")
     for node in demo.nodes():
         demo.kill(node)
+        same(two("getlock", "f", READ, 1000, 0), (WRITE, 1001, 1, 0), f"one of many without node{node}")
         busy(two("lock", "f", WRITE, 0, 0, False), f"after the death of node{node}")
         demo.start(node)
         demo.wait_ok(60)
@@ -539,6 +546,28 @@ def test_daemon(paths, keepers):
     one.kill()
     same(two("lock", "f", WRITE, 0, 0, True), 0, "after the other's death")
     two.kill()
+
+
+def test_records(paths, keeper, count=3000):
+    """A process has thousands of ranges, and its mount's daemon dies while it takes more."""
+    one, two = programs(paths)
+    same(one("records", "f", WRITE, 0, count // 3), 0, "many ranges")
+    one.begin("records", "f", WRITE, count // 3, count)
+    replace(keeper)
+    same(one.result(), 0, "more ranges, with another daemon")
+    for number in (0, 250, count // 3, count - 1):
+        same(two("getlock", "f", READ, 2 * number, 0), (WRITE, 2 * number, 1, 0), "F_GETLK")
+        busy(two("lock", "f", READ, 2 * number, 1), "one of them")
+    same(two("lock", "f", WRITE, 2 * count - 3, 1), 0, "between two of them")
+    same(one("lock", "f", WRITE, 100, count), 0, "join half of them")
+    same(two("getlock", "f", READ, 101, 0), (WRITE, 100, count + 1, 0), "F_GETLK of the joined range")
+    two.begin("lock", "f", WRITE, 0, 0, True)
+    check(two.waits(), "F_SETLKW did not wait")
+    same(one("lock", "f", WRITE, 2 * count - 3, 1, True), errno.EDEADLK, "a circle")
+    same(one("close", "f"), 0, "close")
+    same(two.result(), 0, "the whole file after the other's close")
+    for program in (one, two):
+        program.kill()
 
 
 def test_end_unheard(paths, keepers):
@@ -677,6 +706,7 @@ def test():
         test_fresh([f"{top}/fresh" for top in both])
         keepers = [demo.keeper_pid(), mount.pid]
         test_daemon([f"{top}/daemon" for top in both], keepers)
+        test_records([f"{top}/records" for top in both], keepers[0])
         test_end_unheard([f"{top}/unheard" for top in both], keepers)
         test_daemons([f"{top}/daemons" for top in both], keepers)
         test_sqlite([f"{top}/sqlite" for top in both])

@@ -1,0 +1,62 @@
+/* SPDX-License-Identifier: MIT */
+#ifndef CFS_META_RANGE_HELD_H
+#define CFS_META_RANGE_HELD_H
+
+/* What one owner has locked of one file, in one row or in pieces (theory in range_held.c).
+ *
+ * Errors of all functions that yield: those of group_iter_next, -ERR_CORRUPT_DISK. */
+
+#include "meta/meta_internal.h"
+
+enum {
+    RANGE_HELD_MAX = 65536,
+    RANGE_PIECE_MIN = 100, /* H3 */
+    RANGE_PIECES_MAX = RANGE_HELD_MAX / RANGE_PIECE_MIN + 1,
+    RANGE_RECORD_BYTES_MAX = GROUP_PAYLOAD_MAX - 4096, /* the rest is for the request's row */
+};
+
+/* His row. Zeroes in sum and locks: he has none. */
+struct range_held {
+    struct meta_group *mg;
+    uint64_t ino;
+    struct range_owner owner;
+    struct disk_lock_sum sum; /* of his pieces; count 0: he has none, */
+    struct range_locks locks; /* and these are his ranges */
+};
+/* Set all but mg and ino from a row of LOCK. -ERR_CORRUPT_DISK. */
+must_check int range_held_take(struct range_held *held, struct slice key, struct slice value);
+/* Do his ranges lie in pieces? */
+static inline bool range_held_has_pieces(const struct range_held *held)
+{
+    return held->sum.count > 0;
+}
+/* L4 in range_row.c. 0 if and only if he has nothing. */
+uint64_t range_held_digest(const struct range_held *held);
+/* How many rows he has at most, with his pieces. */
+uint32_t range_held_rows_max(const struct range_held *held);
+
+/* His first range that does not allow the range to another owner. 1: there is one; 0: none. */
+may_yield must_check int range_held_against(const struct range_held *held,
+                                            const struct range_lock *range, uint64_t *seen_seq,
+                                            struct range_lock *ret_found);
+/* The same for one that has some of its bytes, whatever the modes. */
+may_yield must_check int range_held_within(const struct range_held *held,
+                                           const struct range_lock *range, uint64_t *seen_seq,
+                                           struct range_lock *ret_found);
+/* Name him as a holder in a round of mg->waits. */
+may_yield must_check int range_held_block(const struct range_held *held, uint64_t round,
+                                          uint64_t *seen_seq);
+
+/* These two need the inode's lock, since before the row was read. */
+/* Add to *bytes how many bytes of the range he has in its mode at least. */
+may_yield must_check int range_held_add_bytes(const struct range_held *held,
+                                              const struct range_lock *range, uint64_t *seen_seq,
+                                              uint64_t *bytes);
+/* As range_locks_set, once in a transaction: change held, and put the rows that change into txn.
+ * may_make_pieces: a row that gets too long may become pieces. -ENOLCK: there would be too many
+ * ranges. After an error, txn must not be committed. */
+struct meta_txn;
+may_yield must_check int range_held_set(struct range_held *held, struct meta_txn *txn,
+                                        const struct range_lock *range, bool may_make_pieces);
+
+#endif
