@@ -32,8 +32,8 @@
  *                                                 directory (meta/quota.c)
  * LOCK      u64 ino, u64 session, u64 owner, u8 flock   struct range_lock[]: what he has locked
  *           behind it, if his locks last: u64 number of his key
- *                                                 From FORMAT_LEVEL_PIECES on, the value may be a
- *                                                 struct disk_lock_sum
+ *                                                 From FORMAT_LEVEL_PIECES on, a disk_lock_rank may
+ *                                                 follow, or the value is a disk_lock_sum
  * PIECE     u64 ino, u64 session, u64 owner, u8 flock, u64 number of his key or 0, u8 lasts,
  *           u64 last byte                         struct range_lock[]: what he has locked since the
  *                                                 piece before (meta/range_held.c)
@@ -228,11 +228,18 @@ struct disk_orphan {
 };
 FORMAT_SIZE(struct disk_orphan, 16);
 
+/* L8 in meta/range_row.c. A list without it has rank 0. */
+struct disk_lock_rank {
+    uint32_t rank;
+    uint32_t zero;
+};
+FORMAT_SIZE(struct disk_lock_rank, 8);
+
 /* Stands for the rows of an owner in PIECE. No list of ranges has this size. */
 struct disk_lock_sum {
     uint64_t sum;   /* of range_lock_hash of his ranges, */
     uint32_t count; /* and how many they are; not 0 */
-    uint32_t zero;
+    uint32_t rank;
 };
 FORMAT_SIZE(struct disk_lock_sum, 16);
 

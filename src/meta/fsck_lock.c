@@ -47,6 +47,7 @@ static void forget_holders(struct pass *pass)
 
 static void add_ranges(struct holder *holder, struct slice value)
 {
+    value.bytes -= value.bytes % sizeof *holder->list; /* his rank */
     holder->list = mem_realloc(holder->list, holder->count * sizeof *holder->list + value.bytes);
     memcpy(holder->list + holder->count, value.data, value.bytes);
     holder->count += value.bytes / sizeof *holder->list;

@@ -37,7 +37,9 @@ struct look {
     uint32_t owner_count;
     uint32_t blocker_count;
     struct range_owner blockers[BLOCKERS_MAX]; /* the first of them */
-    struct range_lock blocked_by;              /* a range of the first */
+    struct wire_lock oldest; /* the first range in the way, of the one with the least rank */
+    uint32_t oldest_rank;
+    uint32_t rank_max;      /* of all owners */
     uint32_t kin_count;     /* rows of his other sessions that have some of the range */
     struct range_held *kin; /* the first KIN_MAX of them */
 };
@@ -52,6 +54,7 @@ static may_yield int look_at(struct look *look, const struct range_held *held, u
 {
     struct range_lock found;
     look->owner_count++;
+    look->rank_max = MAX(look->rank_max, held->sum.rank);
     if (range_owner_is(&held->owner, &look->own.owner)) {
         look->own = *held;
         return 0;
@@ -64,14 +67,19 @@ static may_yield int look_at(struct look *look, const struct range_held *held, u
         }
         return MIN(result, 0);
     }
-    if (held->owner.flock != look->own.owner.flock || look->blocker_count == BLOCKERS_MAX)
+    const bool is_older = look->blocker_count == 0 || held->sum.rank < look->oldest_rank;
+    if (held->owner.flock != look->own.owner.flock ||
+        (look->blocker_count == BLOCKERS_MAX && !is_older))
         return 0;
     const int result = range_held_against(held, &look->range, seen_seq, &found);
     if (result <= 0)
         return result;
-    if (look->blocker_count == 0)
-        look->blocked_by = found;
-    look->blockers[look->blocker_count++] = held->owner;
+    if (is_older) {
+        look->oldest = (struct wire_lock){held->owner.session, held->owner.id, found};
+        look->oldest_rank = held->sum.rank;
+    }
+    if (look->blocker_count < BLOCKERS_MAX)
+        look->blockers[look->blocker_count++] = held->owner;
     return 0;
 }
 
@@ -139,6 +147,8 @@ static may_yield int change_rows(struct meta_op *op, struct meta_txn *txn, struc
     const bool may_make_pieces =
         level_has_pieces(op) && op->request->peer_level >= FORMAT_LEVEL_PIECES;
     const uint32_t owners_max = look->kin_count ? 2 * OWNERS_MAX : OWNERS_MAX; /* all can move */
+    if (is_new && level_has_pieces(op))                                        /* L8 */
+        look->own.sum.rank = look->rank_max + (look->rank_max < UINT32_MAX);
     int result = trim_kin(op, txn, look);
     if (result == 0 && is_new && look->range.mode != RANGE_FREE && look->owner_count >= owners_max)
         return -ENOLCK;
@@ -224,7 +234,7 @@ may_yield int op_getlock(struct meta_op *op)
         result = look_up(op, &op->seen_seq, &look);
     if (result < 0)
         return result;
-    struct wire_lock found = {look->blockers[0].session, look->blockers[0].id, look->blocked_by};
+    struct wire_lock found = look->oldest;
     result = look->blocker_count > 0;
     if (look->range.mode == RANGE_FREE && range_held_has_pieces(&look->own)) {
         found = (struct wire_lock){.session = look->own.owner.session, .owner = look->own.owner.id};

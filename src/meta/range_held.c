@@ -53,7 +53,7 @@ static_assert((RANGE_PIECES_MAX + DEALT_MAX + 1) * CHANGE_BYTES + sizeof(struct 
 static void take_list(struct range_locks *locks, struct slice value)
 {
     locks->count = value.bytes / sizeof locks->list[0];
-    memcpy(locks->list, value.data, value.bytes);
+    memcpy(locks->list, value.data, locks->count * sizeof locks->list[0]);
 }
 
 int range_held_take(struct range_held *held, struct slice key, struct slice value)
@@ -62,14 +62,15 @@ int range_held_take(struct range_held *held, struct slice key, struct slice valu
         return -ERR_CORRUPT_DISK;
     key_lock_owner(key, &held->owner);
     held->sum = (struct disk_lock_sum){0};
-    held->locks.count = 0;
-    if (value.bytes != sizeof held->sum) {
-        take_list(&held->locks, value);
-        return 0;
-    }
-    memcpy(&held->sum, value.data, sizeof held->sum);
-    const bool is_known = env_level() >= FORMAT_LEVEL_PIECES && held->sum.count <= RANGE_HELD_MAX;
-    return is_known ? 0 : -ERR_CORRUPT_DISK;
+    const uint32_t rest = value.bytes % sizeof held->locks.list[0];
+    take_list(&held->locks, value);
+    if (rest == sizeof held->sum)
+        memcpy(&held->sum, value.data, sizeof held->sum);
+    else if (rest == sizeof(struct disk_lock_rank))
+        memcpy(&held->sum.rank, (const uint8_t *)value.data + value.bytes - rest,
+               sizeof held->sum.rank);
+    const bool is_known = rest == 0 || env_level() >= FORMAT_LEVEL_PIECES;
+    return is_known && held->sum.count <= RANGE_HELD_MAX ? 0 : -ERR_CORRUPT_DISK;
 }
 
 uint64_t range_held_digest(const struct range_held *held)
@@ -313,6 +314,16 @@ static may_yield int set_in_pieces(struct range_held *held, struct meta_txn *txn
     return result;
 }
 
+static void put_list(const struct range_held *held, struct meta_txn *txn, struct slice key)
+{
+    const struct disk_lock_rank rank = {.rank = held->sum.rank};
+    const uint32_t bytes = held->locks.count * sizeof held->locks.list[0];
+    uint8_t value[sizeof held->locks.list + sizeof rank];
+    memcpy(value, held->locks.list, bytes);
+    memcpy(value + bytes, &rank, sizeof rank);
+    txn_put(txn, key, slice_of(value, bytes + (rank.rank ? sizeof rank : 0)));
+}
+
 int range_held_set(struct range_held *held, struct meta_txn *txn, const struct range_lock *range,
                    bool may_make_pieces)
 {
@@ -329,8 +340,7 @@ int range_held_set(struct range_held *held, struct meta_txn *txn, const struct r
     if (range_held_has_pieces(held))
         txn_put(txn, key_slice(&key), slice_of(&held->sum, sizeof held->sum));
     else if (held->locks.count > 0)
-        txn_put(txn, key_slice(&key),
-                slice_of(held->locks.list, held->locks.count * sizeof held->locks.list[0]));
+        put_list(held, txn, key_slice(&key));
     else
         txn_del(txn, key_slice(&key));
     return 0;

@@ -15,12 +15,12 @@ enum {
     RANGE_RECORD_BYTES_MAX = GROUP_PAYLOAD_MAX - 4096, /* the rest is for the request's row */
 };
 
-/* His row. Zeroes in sum and locks: he has none. */
+/* His row. Counts of 0 in sum and locks: he has none. */
 struct range_held {
     struct meta_group *mg;
     uint64_t ino;
     struct range_owner owner;
-    struct disk_lock_sum sum; /* of his pieces; count 0: he has none, */
+    struct disk_lock_sum sum; /* his rank, and the sum of his pieces; count 0: he has none, */
     struct range_locks locks; /* and these are his ranges */
 };
 /* Set all but mg and ino from a row of LOCK. -ERR_CORRUPT_DISK. */

@@ -41,6 +41,9 @@
  *     of the connection: session and owner are no secrets, since GETLOCK tells them.
  * L7. Who closes a file gives back what he has in that session only. The gateway that he has left
  *     does that some day, and must not end what he has reclaimed elsewhere.
+ * L8. A new row gets a greater *rank* than all others of its file. GETLOCK names the first range in
+ *     the way of the owner with the least rank, as Linux does. Rows that were made before
+ *     FORMAT_LEVEL_PIECES have rank 0. Ranks stop growing at UINT32_MAX.
  *
  * Crash cases. The client dies: its session ends after META_SESSION_GRACE_NS, then the sweep comes.
  * The primary dies: the next one has the rows; clients ask again when they get the new map. All

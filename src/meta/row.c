@@ -17,13 +17,19 @@ static bool locks_are_valid(struct slice value)
     return range_locks_are_valid(locks.list, value.bytes / sizeof locks.list[0]);
 }
 
-static bool lock_sum_is_valid(struct slice value)
+static bool lock_row_is_valid(struct slice value)
 {
     struct disk_lock_sum sum;
-    if (value.bytes != sizeof sum)
-        return false;
-    memcpy(&sum, value.data, sizeof sum);
-    return sum.count > 0 && sum.zero == 0;
+    struct disk_lock_rank rank = {0};
+    if (value.bytes == sizeof sum) {
+        memcpy(&sum, value.data, sizeof sum);
+        return sum.count > 0;
+    }
+    if (value.bytes % sizeof(struct range_lock) == sizeof rank) {
+        value.bytes -= (uint32_t)sizeof rank;
+        memcpy(&rank, (const uint8_t *)value.data + value.bytes, sizeof rank);
+    }
+    return rank.zero == 0 && locks_are_valid(value);
 }
 
 static bool piece_is_valid(struct slice key, struct slice value)
@@ -93,7 +99,7 @@ bool meta_row_is_valid(struct slice key, struct slice value)
         return bytes == 12 && is_sized(value, sizeof(struct quota_amount));
     case META_TABLE_LOCK:
         return (bytes == LOCK_KEY_BYTES || bytes == LASTING_KEY_BYTES) &&
-               (!value.data || locks_are_valid(value) || lock_sum_is_valid(value));
+               (!value.data || lock_row_is_valid(value));
     case META_TABLE_PIECE:
         return piece_is_valid(key, value);
     case META_TABLE_SHARER:

@@ -17,7 +17,7 @@ static void use_locks(struct slice value)
     struct range_locks locks;
     const struct range_lock wanted = {.first = 5, .last = 50, .mode = RANGE_EXCLUSIVE};
     locks.count = value.bytes / (uint32_t)sizeof locks.list[0];
-    memcpy(locks.list, value.data, value.bytes);
+    memcpy(locks.list, value.data, locks.count * sizeof locks.list[0]);
     (void)range_locks_against(locks.list, locks.count, &wanted);
     if (range_locks_set(&locks, &wanted) == 0)
         assert(range_locks_are_valid(locks.list, locks.count));

@@ -1,13 +1,16 @@
 /* SPDX-License-Identifier: MIT */
 /* The disks of a killed cluster on which an owner has so many locks that they lie in pieces. They
- * last, so the check has time to find each of them. Then they are swept away. */
+ * last, so the check has time to find each of them. Then they are swept away. A later owner has
+ * one lock, and the smaller key. */
 #include <sys/stat.h>
 
 #include "../sim/pair.h"
 #include "client/client_lock.h"
 #include "golden.h"
 
-enum { RANGES = 600, HOLDER = 7, ASKER = 8 };
+enum { RANGES = 600, LATER = 6, HOLDER = 7, ASKER = 8 };
+
+static const struct range_lock behind = {10 * RANGES, RANGE_LAST_MAX, RANGE_SHARED, 0};
 
 static struct range_lock range_of(uint64_t index)
 {
@@ -32,6 +35,8 @@ static may_yield void make_fiber(void *arg)
         const struct client_lock lock = {.owner = HOLDER, .lasts = true, .range = range_of(i)};
         CHECK(client_lock(file, &lock, NULL));
     }
+    const struct client_lock later = {.owner = LATER, .lasts = true, .range = behind};
+    CHECK(run->failed ? 0 : client_lock(file, &later, NULL));
     client_flush_all(run->client);
     fiber_sleep(REST_NS);
     run->done = true;
@@ -59,6 +64,7 @@ static may_yield void held_fiber(void *arg)
         const struct range_lock wanted = range_of(i), found = first_from(run, wanted.first);
         EXPECT(memcmp(&found, &wanted, sizeof found) == 0);
     }
+    EXPECT(run->failed || first_from(run, behind.first).first == behind.first);
     run->done = true;
 }
 

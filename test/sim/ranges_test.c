@@ -18,7 +18,7 @@
 #include "map/admin.h"
 #include "meta/range_held.h"
 
-enum { NODES = 3, MOUNTS = 2, OWNER = 7, ASKER = 8, LASTING = 9 };
+enum { NODES = 3, MOUNTS = 2, OWNER = 7, ASKER = 8, LASTING = 9, CROWD = 20 };
 enum { BYTES = 8000, ROUNDS = 24, STEPS = 200, MANY = 1000, DEATHS = 12, MISSES_PPM = 20000 };
 #define WHOLE_NS (60 * NS_PER_S)
 #define ENDED_NS (30 * NS_PER_S) /* by then the locks of a dead mount are swept */
@@ -354,6 +354,24 @@ static may_yield void reader_fiber(void *arg)
     run->done = true;
 }
 
+/* L8 in meta/range_row.c. There are more owners than a server notes, and the older ones have
+ * the greater keys. The second keeps his rank when he gets pieces. */
+static may_yield void oldest_fiber(void *arg)
+{
+    struct run *run = arg;
+    const struct range_lock all = {0, RANGE_LAST_MAX, RANGE_EXCLUSIVE, 0};
+    for (uint64_t i = CROWD; i > 0; i--)
+        CHECK(lock(run->mount, 100 + i, byte_at(BYTES + i, RANGE_SHARED)));
+    CHECK(lock_many(run->mount, 100 + CROWD - 1, MANY));
+    for (uint64_t i = CROWD; i > 0; i--) {
+        EXPECT(
+            finds(run->mount, ASKER, all,
+                  i == CROWD - 1 ? byte_at(0, RANGE_EXCLUSIVE) : byte_at(BYTES + i, RANGE_SHARED)));
+        CHECK(lock(run->mount, 100 + i, everything));
+    }
+    run->done = true;
+}
+
 /* L6 in meta/range_row.c. */
 static may_yield void moving_fiber(void *arg)
 {
@@ -429,6 +447,7 @@ static bool run_seed(uint64_t seed, bool asked)
     against_model(run);
     on(run, 1, waiter_fiber);
     on(run, 1, reader_fiber);
+    on(run, 1, oldest_fiber);
     on(run, 1, moving_fiber);
     mount_dies(run);
     if (seed == 1) {

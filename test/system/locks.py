@@ -13,6 +13,7 @@ import socket
 import sqlite3
 import struct
 import subprocess
+import tempfile
 import time
 
 import cluster
@@ -312,6 +313,28 @@ def test_fcntl(paths):
     two.kill()
     same(one.result(), 0, "F_SETLKW after the other's death")
     one.kill()
+
+
+def test_oldest(paths):
+    """F_GETLK names the first lock of the owner who came first. A local file shows what is right."""
+    def named(paths):
+        asker, *owners = programs(paths * 3)
+        for number in 3, 0, 4, 1, 2:
+            same(owners[number]("lock", "f", READ, 10 * number + 5, 1), 0, "lock")
+        owners[0]("lock", "f", READ, 2, 1)
+        owners[3]("lock", "f", WRITE, 35, 2)
+        seen = []
+        for number in range(8):
+            seen.append(asker("getlock", "f", WRITE)[:3])
+            first = owners[seen[-1][1] // 10]
+            first("lock", "f", FREE)
+            if number < 3:
+                first("lock", "f", READ, seen[-1][1], 1)
+        for program in (asker, *owners):
+            program.kill()
+        return seen
+    with tempfile.NamedTemporaryFile() as local:
+        same(named(paths), named([local.name] * 2), "the locks that F_GETLK names")
 
 
 def test_ofd(paths):
@@ -694,6 +717,7 @@ def test():
                 say(f"{name}, {len(set(tops))} mounts")
                 part([f"{top}/{name}{len(set(tops))}" for top in tops])
         test_queue([f"{top}/queue" for top in (other, demo.mnt)], demo.mount_pid())
+        test_oldest([f"{top}/oldest" for top in both])
         test_own(f"{demo.mnt}/own")
         test_close(f"{demo.mnt}/close")
         test_exec_closes(demo)
