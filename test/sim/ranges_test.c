@@ -181,6 +181,11 @@ static may_yield void steps_fiber(void *arg)
         if (i % 4 == 0)
             look(run);
     }
+    const uint8_t *modes = run->mount->modes;
+    uint32_t count = 0;
+    for (uint32_t at = 0; at < BYTES; at++)
+        count += modes[at] && (at == 0 || modes[at - 1] != modes[at]);
+    run->most = MAX(run->most, count);
     run->done = true;
 }
 
@@ -189,15 +194,12 @@ static may_yield void compare_fiber(void *arg)
 {
     struct run *run = arg;
     struct range_lock rest = everything, next;
-    uint32_t count = 0;
     do {
         next =
             model_against(run->mount, (struct range_lock){rest.first, BYTES, RANGE_EXCLUSIVE, 0});
         EXPECT(finds(run->mount, OWNER, rest, next));
         rest.first = next.last + 1;
-        count++;
     } while (next.mode != RANGE_FREE && !run->failed);
-    run->most = MAX(run->most, count - 1);
     run->done = true;
 }
 
@@ -317,7 +319,8 @@ static may_yield void waiter_fiber(void *arg)
     fiber_spawn("wait", wait_fiber, run);
     fiber_sleep(NS_PER_S);
     rpc_stats(client_asker(run->mount->client)->rpc, &before);
-    CHECK(lock(run->mount, OWNER, (struct range_lock){MANY, 2 * MANY - 3, RANGE_SHARED, 0}));
+    for (uint64_t at = MANY; at < 2 * MANY - 2; at += 2)
+        CHECK(lock(run->mount, OWNER, byte_at(at, RANGE_SHARED)));
     fiber_sleep(NS_PER_S);
     rpc_stats(client_asker(run->mount->client)->rpc, &after);
     EXPECT(run->waits && after.requests == before.requests);
