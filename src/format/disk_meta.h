@@ -4,6 +4,7 @@
 
 #include <sys/stat.h>
 
+#include "format/disk_lock.h"
 #include "format/disk_feed.h"
 #include "format/shard.h"
 
@@ -227,21 +228,6 @@ struct disk_orphan {
     uint32_t zero;
 };
 FORMAT_SIZE(struct disk_orphan, 16);
-
-/* L8 in meta/range_row.c. A list without it has rank 0. */
-struct disk_lock_rank {
-    uint32_t rank;
-    uint32_t zero;
-};
-FORMAT_SIZE(struct disk_lock_rank, 8);
-
-/* Stands for the rows of an owner in PIECE. No list of ranges has this size. */
-struct disk_lock_sum {
-    uint64_t sum;   /* of range_lock_hash of his ranges, */
-    uint32_t count; /* and how many they are; not 0 */
-    uint32_t rank;
-};
-FORMAT_SIZE(struct disk_lock_sum, 16);
 
 /* Followed by the name. */
 struct disk_trash {
