@@ -51,7 +51,8 @@ bool locks_make(struct run *run)
 
 static may_yield struct range_lock first_from(struct run *run, uint64_t first)
 {
-    struct client_lock lock = {.owner = ASKER, .range = {first, RANGE_LAST_MAX, RANGE_EXCLUSIVE}};
+    struct client_lock lock = {.owner = ASKER,
+                               .range = {first, RANGE_LAST_MAX, RANGE_EXCLUSIVE, 0}};
     CHECK(client_getlock(run->own, &lock));
     return lock.range;
 }
