@@ -28,6 +28,8 @@
  * H4. Who reads without the inode's lock gets each piece as it is at one moment, and goes on
  *     behind its seam. So he sees each byte that is locked all the time, though seams move.
  * H5. A row becomes pieces only at FORMAT_LEVEL_PIECES, and not for a client of the level before.
+ * H6. Who has looked at RANGES_AT_ONCE ranges lets other fibers run, or the server would lose its
+ *     lease. The group counts them, since a call goes through many owners.
  *
  * Crash cases. None of their own, by H1.
  *
@@ -42,6 +44,7 @@
 
 /* Of the pieces that a change reads, only the first and the last have ranges outside of its own. */
 enum { KEPT_MAX = 2 * RANGE_LOCKS_MAX, MADE_MAX = KEPT_MAX + RANGE_SET_ADDS };
+enum { RANGES_AT_ONCE = 1 << 17 }; /* about a millisecond */
 enum { DEALT_MAX = (MADE_MAX + RANGE_LOCKS_MAX - 1) / RANGE_LOCKS_MAX };
 enum { CHANGE_BYTES = sizeof(struct disk_change) + META_KEY_PREFIX + PIECE_KEY_BYTES };
 static_assert(2 * RANGE_PIECE_MIN <= RANGE_LOCKS_MAX, "H3 holds for the halves of a piece");
@@ -113,6 +116,17 @@ static void walk_end(struct walk *walk)
     mem_free(walk->room);
 }
 
+/* H6. -ERR_NOT_PRIMARY. */
+static may_yield int count_seen(struct meta_group *mg, uint32_t ranges)
+{
+    mg->ranges_seen += ranges;
+    if (mg->ranges_seen >= RANGES_AT_ONCE) {
+        mg->ranges_seen = 0;
+        fiber_yield();
+    }
+    return mg->dead ? -ERR_NOT_PRIMARY : 0;
+}
+
 /* Go to the piece that has this byte. */
 static may_yield int walk_to(struct walk *walk, uint64_t byte, uint64_t *seen_seq)
 {
@@ -140,7 +154,7 @@ static may_yield int walk_to(struct walk *walk, uint64_t byte, uint64_t *seen_se
     walk->is_stored = result > 0;
     walk->seam = walk->is_stored ? key_piece_seam(key) : RANGE_LAST_MAX;
     take_list(walk->room, walk->is_stored ? value : slice_of("", 0));
-    return 0;
+    return count_seen(mg, walk->locks->count);
 }
 
 int range_held_against(const struct range_held *held, const struct range_lock *range,
@@ -181,8 +195,10 @@ int range_held_block(const struct range_held *held, uint64_t round, uint64_t *se
         if (byte > RANGE_LAST_MAX)
             break;
         result = walk_to(&walk, byte, seen_seq);
-        if (result == 0)
-            range_waits_hold(waits, round, held->ino, &held->owner, walk.locks);
+        if (result < 0)
+            break;
+        range_waits_hold(waits, round, held->ino, &held->owner, walk.locks);
+        result = count_seen(held->mg, waits->count * walk.locks->count);
     }
     walk_end(&walk);
     return result;

@@ -44,6 +44,8 @@
  * L8. A new row gets a greater *rank* than all others of its file. GETLOCK names the first range in
  *     the way of the owner with the least rank, as Linux does. Rows that were made before
  *     FORMAT_LEVEL_PIECES have rank 0. Ranks stop growing at UINT32_MAX.
+ * L9. A file has one round of its queue at a time. Locks that go meanwhile share one more round.
+ *     A round may take many turns (H6 in range_held.c), so rounds would pile up otherwise.
  *
  * Crash cases. The client dies: its session ends after META_SESSION_GRACE_NS, then the sweep comes.
  * The primary dies: the next one has the rows; clients ask again when they get the new map. All
@@ -106,19 +108,43 @@ int range_rows_next(struct range_rows *rows, uint64_t *seen_seq)
 struct waker {
     struct meta_group *mg;
     uint64_t ino;
+    struct list link; /* in mg->choosers */
+    bool is_stale;    /* locks have gone since its round began */
 };
 
-static may_yield int choose(struct meta_group *mg, uint64_t ino, struct range_call *calls)
+/* L9. False: the file has no round now. */
+static bool follow_round(struct meta_group *mg, uint64_t ino)
 {
+    struct waker *waker;
+    list_for_each (waker, &mg->choosers, link) {
+        if (waker->ino == ino) {
+            waker->is_stale = true;
+            return true;
+        }
+    }
+    return false;
+}
+
+static may_yield int choose(struct waker *waker, struct range_call *calls)
+{
+    struct meta_group *mg = waker->mg;
+    const uint64_t ino = waker->ino;
+    if (follow_round(mg, ino))
+        return 0;
     uint64_t seen_seq = 0, round = range_waits_begin(&mg->waits);
     struct range_rows *rows = range_rows_new(mg, ino);
     int result;
+    waker->is_stale = false;
+    list_push_back(&mg->choosers, &waker->link);
     while ((result = range_rows_next(rows, &seen_seq)) > 0 &&
            (result = range_held_block(&rows->held, round, &seen_seq)) == 0)
         continue;
     range_rows_free(rows);
+    list_remove(&waker->link);
     if (result == 0 && !mg->dead)
         result = (int)range_waits_end(&mg->waits, round, ino, calls, CALLS_MAX);
+    if (waker->is_stale)
+        range_wake(mg, ino); /* in another fiber: our calls may take long */
     return result;
 }
 
@@ -145,7 +171,7 @@ static may_yield void wake_fiber(void *arg)
     struct range_call calls[CALLS_MAX];
     bool again = true;
     while (again && !mg->dead && range_waits_any(&mg->waits, waker->ino)) {
-        int count = choose(mg, waker->ino, calls);
+        int count = choose(waker, calls);
         again = count == CALLS_MAX;
         for (int i = 0; i < count; i++) {
             if (call_owner(mg, waker->ino, &calls[i]) >= 0 || mg->dead)
@@ -163,7 +189,7 @@ void range_wake(struct meta_group *mg, uint64_t ino)
     if (mg->dead || !range_waits_any(&mg->waits, ino))
         return;
     struct waker *waker = mem_alloc(sizeof *waker);
-    *waker = (struct waker){meta_group_get(mg), ino};
+    *waker = (struct waker){.mg = meta_group_get(mg), .ino = ino};
     fiber_spawn("meta-lock-wake", wake_fiber, waker);
 }
 

@@ -116,7 +116,7 @@ void range_waits_hold(struct range_waits *waits, uint64_t round, uint64_t ino,
     list_for_each (wait, &waits->list, link) {
         if (may_block(wait, ino, holder) &&
             range_locks_against(locks->list, locks->count, &wait->range))
-            wait->blocked = MAX(wait->blocked, round); /* rounds overlap if they wait for rows */
+            wait->blocked = MAX(wait->blocked, round); /* rounds may overlap */
     }
 }
 

@@ -59,6 +59,7 @@ static struct meta_group *group_new(struct meta_service *service, struct group *
     htable_init(&mg->opens);
     htable_init(&mg->writer_recalls);
     range_waits_init(&mg->waits);
+    list_init(&mg->choosers);
     range_absent_init(mg);
     snapshot_hold_init(&mg->hold);
     waitq_init(&mg->changed);

@@ -2,7 +2,8 @@
 /* Goal: what a crowd of clients leaves on one file can be removed, although it does not fit into
  * one record: file locks, and shares of the write lease. Other files do not wait for it.
  * Method: the file's primary gets rows of clients that never were. Then it looks for locks that are
- * left, and hands the lease to one of them. In the end, no row is there. Virtual time; arguments:
+ * left, and hands the lease to one of them. In the end, no row is there. Before that, it looks at
+ * owners with very many ranges, and must let other fibers run meanwhile. Virtual time; arguments:
  * seeds. */
 #include <stdio.h>
 #include <stdlib.h>
@@ -14,6 +15,7 @@
 #include "node/node_internal.h"
 
 enum { NODES = 3, COPIES = 2, CROWD = 3000, PART = 500, TAKER = 1234 };
+enum { HOARDERS = 4, PIECES = RANGE_HELD_MAX / RANGE_LOCKS_MAX, WAITERS = 300, WAKES = 50 };
 #define SWEPT_NS (15 * NS_PER_S) /* sessions may come back for 10 s */
 
 struct run {
@@ -22,6 +24,8 @@ struct run {
     struct map_client *map;
     uint64_t ino;   /* where the crowd was */
     uint64_t other; /* a file that is looked at later */
+    uint64_t hoard; /* a file with very many ranges */
+    bool has_turned;
     const char *failed;
     int error;
     bool done;
@@ -43,6 +47,7 @@ static void make_fiber(void *arg)
     run->client = cluster_client(&run->cluster, &run->map);
     run->ino = make(run, "crowded");
     run->other = make(run, "other");
+    run->hoard = make(run, "hoard");
     CHECK(run->ino < run->other ? 0 : -ERANGE);
     run->done = true;
 }
@@ -116,6 +121,80 @@ static may_yield void set_shared(struct run *run, struct meta_group *mg, bool on
     CHECK(result);
 }
 
+/* He shares every second byte. */
+static may_yield void put_hoarder(struct run *run, struct meta_group *mg, uint64_t session)
+{
+    const struct range_owner owner = {.session = session, .id = 1};
+    struct disk_lock_sum sum = {0};
+    struct range_locks locks;
+    struct store_batch batch;
+    struct meta_key key;
+    uint64_t seq;
+    store_batch_init(&batch);
+    for (uint32_t piece = 0; piece < PIECES; piece++) {
+        for (uint32_t i = 0; i < RANGE_LOCKS_MAX; i++, sum.count++) {
+            locks.list[i] = (struct range_lock){2 * sum.count, 2 * sum.count, RANGE_SHARED, 0};
+            sum.sum += range_lock_hash(&locks.list[i]);
+        }
+        key_piece(&key, mg->id, run->hoard, &owner, 2 * sum.count - 1);
+        store_batch_put(&batch, key_slice(&key), slice_of(locks.list, sizeof locks.list));
+        key_lock(&key, mg->id, run->hoard, &owner);
+        store_batch_put(&batch, key_slice(&key), slice_of(&sum, sizeof sum));
+        CHECK(meta_append(mg, &batch, &seq));
+        CHECK(run->failed ? 0 : meta_wait(mg, seq));
+        store_batch_reset(&batch);
+    }
+    store_batch_fini(&batch);
+}
+
+static void turn_fiber(void *arg)
+{
+    struct run *run = arg;
+    run->has_turned = true;
+}
+
+/* As GETLOCK does. No owner has so many rows that his iterator would yield. */
+static may_yield void look_at_hoard(struct run *run, struct meta_group *mg)
+{
+    const struct range_lock all = {0, RANGE_LAST_MAX, RANGE_SHARED, 0};
+    struct range_rows *rows = range_rows_new(mg, run->hoard);
+    struct range_lock found;
+    uint64_t seen_seq = 0;
+    fiber_spawn("turn", turn_fiber, run);
+    while (range_rows_next(rows, &seen_seq) > 0)
+        EXPECT(range_held_against(&rows->held, &all, &seen_seq, &found) == 0);
+    range_rows_free(rows);
+    EXPECT(run->has_turned);
+}
+
+/* Readers wait for a writer, whose row comes last. A round compares each with all ranges of the
+ * hoarders. It takes many turns, and the unlocks that come meanwhile share one more round. */
+static may_yield void wake_at_hoard(struct run *run, struct meta_group *mg)
+{
+    const struct range_lock all = {0, RANGE_LAST_MAX, RANGE_SHARED, 0};
+    const struct range_lock end = {RANGE_LAST_MAX, RANGE_LAST_MAX, RANGE_EXCLUSIVE, 0};
+    const uint64_t rounds = mg->waits.rounds;
+    struct store_batch batch;
+    struct meta_key key;
+    uint64_t seq;
+    store_batch_init(&batch);
+    key_lock(&key, mg->id, run->hoard, &(struct range_owner){.session = HOARDERS + 1});
+    store_batch_put(&batch, key_slice(&key), slice_of(&end, sizeof end));
+    CHECK(meta_append(mg, &batch, &seq));
+    store_batch_fini(&batch);
+    for (uint64_t id = 0; id < WAITERS; id++)
+        range_waits_add(&mg->waits, run->hoard, &(struct range_owner){.session = TAKER, .id = id},
+                        &all);
+    const struct range_wait *wait = list_first(&mg->waits.list, struct range_wait, link);
+    for (uint32_t i = 0; i < WAKES; i++) {
+        range_wake(mg, run->hoard);
+        fiber_yield();
+    }
+    EXPECT(wait->blocked == 0);
+    fiber_sleep(NS_PER_S);
+    EXPECT(mg->waits.rounds == rounds + 2 && wait->blocked == rounds + 2);
+}
+
 /* On the primary. */
 static void crowd_fiber(void *arg)
 {
@@ -126,14 +205,19 @@ static void crowd_fiber(void *arg)
     CHECK(meta_find_serving(service, group->id, 0, true, &mg));
     if (run->failed)
         return;
+    for (uint64_t session = 1; session <= HOARDERS; session++)
+        put_hoarder(run, mg, session);
+    look_at_hoard(run, mg);
+    wake_at_hoard(run, mg);
     put_crowd(run, mg);
     set_shared(run, mg, true);
-    CHECK(count_rows(run, mg, META_TABLE_LOCK) == CROWD + 1 ? 0 : -ENOENT);
+    CHECK(count_rows(run, mg, META_TABLE_LOCK) == CROWD + HOARDERS + 2 ? 0 : -ENOENT);
     CHECK(count_rows(run, mg, META_TABLE_SHARER) == CROWD ? 0 : -ENOENT);
     range_sweep(mg);
     set_shared(run, mg, false);
     fiber_sleep(SWEPT_NS);
     CHECK(count_rows(run, mg, META_TABLE_LOCK) == 0 ? 0 : -EEXIST);
+    CHECK(count_rows(run, mg, META_TABLE_PIECE) == 0 ? 0 : -EEXIST);
     CHECK(count_rows(run, mg, META_TABLE_SHARER) == 0 ? 0 : -EEXIST);
     meta_group_put(mg);
     run->done = true;
