@@ -141,9 +141,22 @@ static may_yield int trim_kin(const struct meta_op *op, struct meta_txn *txn, st
     return result;
 }
 
+/* A LOCK may use the reserve for deletes, since programs need locks to make room. But pieces would
+ * fill it. */
+static may_yield int check_room(const struct meta_op *op)
+{
+    int result = store_reserve(group_store(op->mg->group), 0, STORE_GROWS);
+    if (result == 0)
+        result = group_wait_space(op->mg->group, false);
+    if (op->mg->dead)
+        return -ERR_NOT_PRIMARY;
+    return result == -ERR_NO_SPACE ? -ENOLCK : result;
+}
+
 static may_yield int change_rows(struct meta_op *op, struct meta_txn *txn, struct look *look)
 {
     const bool is_new = range_held_digest(&look->own) == 0;
+    const uint32_t in_pieces = look->own.sum.count;
     const bool may_make_pieces =
         level_has_pieces(op) && op->request->peer_level >= FORMAT_LEVEL_PIECES;
     const uint32_t owners_max = look->kin_count ? 2 * OWNERS_MAX : OWNERS_MAX; /* all can move */
@@ -154,6 +167,8 @@ static may_yield int change_rows(struct meta_op *op, struct meta_txn *txn, struc
         return -ENOLCK;
     if (result == 0)
         result = range_held_set(&look->own, txn, &look->range, may_make_pieces);
+    if (result == 0 && look->own.sum.count > in_pieces && look->kin_count == 0) /* no move */
+        result = check_room(op);
     if (result < 0)
         return result;
     if (txn->batch.used > RANGE_RECORD_BYTES_MAX) /* only with kin */

@@ -3,9 +3,9 @@
  * (meta/range_held.c, O5 in client/locker.c).
  * Method: an owner on each of two mounts locks and unlocks at random, and each answer is compared
  * with a model that has a mode for each byte. Meanwhile the primary dies, and so does the process
- * of a mount, in the middle of calls. Then come a waiter, a reader, a lasting owner who moves, a
- * dead mount, and with the first seed the bound. An upgrade comes before all this. Virtual time;
- * arguments: seeds (default: 1 to 3). */
+ * of a mount, in the middle of calls. Then come a waiter, a reader, a lasting owner who moves, full
+ * disks, a dead mount, and with the first seed the bound. An upgrade comes before all this. Virtual
+ * time; arguments: seeds (default: 1 to 3). */
 #include <stdlib.h>
 #include <sys/stat.h>
 
@@ -414,9 +414,30 @@ static may_yield void free_fiber(void *arg)
     run->done = true;
 }
 
+static void set_full(struct run *run, bool is_full)
+{
+    for (uint32_t i = 0; i < NODES; i++)
+        sim_disk_set_full(run->cluster.sim, run->cluster.members[i].disk, is_full);
+    sim_run_for(run->cluster.sim, NS_PER_S);
+}
+
+/* After hoard_fiber. Pieces do not grow into the reserve for deletes; all else goes on. */
+static may_yield void full_fiber(void *arg)
+{
+    struct run *run = arg;
+    EXPECT(lock(run->mount, OWNER, byte_at(2 * MANY, RANGE_EXCLUSIVE)) == -ENOLCK);
+    CHECK(lock(run->mount, OWNER, byte_at(0, RANGE_SHARED)));
+    CHECK(lock(run->mount, OWNER, byte_at(2, RANGE_FREE)));
+    CHECK(lock(run->mount, ASKER, byte_at(3, RANGE_EXCLUSIVE)));
+    run->done = true;
+}
+
 static void mount_dies(struct run *run)
 {
     on(run, 0, hoard_fiber);
+    set_full(run, true);
+    on(run, 0, full_fiber);
+    set_full(run, false);
     sim_node_crash(run->mounts[0].host);
     sim_run_for(run->cluster.sim, ENDED_NS);
     on(run, 1, free_fiber);
