@@ -128,6 +128,34 @@ def refused(demo):
               not os.path.exists(f"{mount.path}/never"), "what has failed does not happen later")
 
 
+def insist(lock, file):
+    """The pauses of wait_for grow, and would miss a daemon's first moment."""
+    end = time.monotonic() + 20
+    while not works(lock, file, fcntl.LOCK_EX):
+        check(time.monotonic() < end, "a lock from the next daemon")
+        time.sleep(0.0005)
+
+
+def locked_again(demo):
+    """An unlock and a close have failed. When they happen, they do not end the locks that were taken since."""
+    with concurrent.futures.ThreadPoolExecutor(2) as pool, Mount(demo, "again", "io_timeout=1") as mount:
+        locks = {"file": fcntl.flock, "flushed": fcntl.lockf}
+        here = {"file": mount.file, "flushed": mount.open("flushed")}
+        closed = mount.open("flushed")
+        for name, lock in locks.items():
+            lock(here[name], fcntl.LOCK_EX)
+        mount.starve()
+        mount.kill_with_unsent()
+        fails(fcntl.flock, mount.file, fcntl.LOCK_UN)
+        fails(os.close, closed)
+        mount.feed()
+        list(pool.map(insist, locks.values(), here.values()))
+        os.fsync(mount.file)
+        for name, lock in locks.items():
+            there = os.open(f"{demo.mnt}/again-{name}", os.O_RDWR)
+            check(not works(lock, there, fcntl.LOCK_EX | fcntl.LOCK_NB), f"two mounts have the lock '{name}'")
+
+
 def await_read(mount):
     """Until somebody has read all that the kernel has asked so far."""
     at_cwd, force_sync, mode = -100, 0x2000, 2
@@ -214,7 +242,7 @@ def forced(demo):
 
 def test():
     demo = Cluster(size="1G")
-    scenes = [(refused,), (held,), (given_up,), (start_hangs,), (forced,), (ended, "unmounted", end_by_umount),
+    scenes = [(refused,), (locked_again,), (held,), (given_up,), (start_hangs,), (forced,), (ended, "unmounted", end_by_umount),
               (ended, "terminated", lambda mount: os.kill(mount.keeper, signal.SIGTERM))]
     with contextlib.ExitStack() as stack:
         for scene, *arguments in scenes:

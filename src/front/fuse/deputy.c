@@ -21,6 +21,7 @@
  *     have happened. Its row then stays, with the answer, and the next daemon tidies up (M11).
  * V3. The kernel sends a close, an unlock and a FORGET only once, whatever the answer is. These are
  *     owed. The next daemon begins them in the order of their buffers, before any new request.
+ *     A new lock on their file waits for their end.
  * V4. An answer that a daemon has noted is the one that is sent (M8).
  * V5. The memory is read and written by system calls, and not mapped. What keeps daemons from
  *     starting may be a lack of memory or of addresses.

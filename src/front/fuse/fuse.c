@@ -146,6 +146,28 @@ void fuse_await_outrun(struct fuse_request *release, uint64_t fh)
     fuse_serving_resumes(front);
 }
 
+static bool is_owed(const struct fuse_request *request)
+{
+    return fuse_keep_row(request->buf)->deputy == KEEP_OWED;
+}
+
+static bool has_owed(const struct fuse_front *front, uint64_t ino)
+{
+    const struct fuse_request *other;
+    list_for_each (other, &front->outrun, outrun) {
+        if (other->head.nodeid == ino && is_owed(other))
+            return true;
+    }
+    return false;
+}
+
+void fuse_await_owed(struct fuse_request *request)
+{
+    struct fuse_front *front = request->front;
+    while (has_owed(front, request->head.nodeid) && !is_owed(request))
+        (void)waitq_wait(&front->idle, 0); /* they have their own patience */
+}
+
 /* An interrupted request has waited for a while (I5). True: there is nothing more to be done for
  * its signals. */
 static may_yield bool interrupt_now(struct fuse_request *request, enum fuse_wish wish, bool late)
@@ -335,7 +357,7 @@ static void request_begin(struct fuse_front *front, struct buf *own, bool again)
     client_patience_init(&request->patience);
     fuse_silence_watch(front);
     /* V3 in deputy.c: its program has gone on, and may close the file or lock it again. */
-    const bool is_late = row->deputy == KEEP_OWED && !fuse_is_release(request->head.opcode);
+    const bool is_late = is_owed(request) && !fuse_is_release(request->head.opcode);
     if (is_late)
         note_outrun(request);
     if (row->interrupted)
@@ -378,10 +400,10 @@ void fuse_request_again(struct fuse_front *front, struct buf *buf)
     struct fuse_in_header head;
     memcpy(&head, buf->data, sizeof head);
     const bool forgets = head.opcode == FUSE_FORGET || head.opcode == FUSE_BATCH_FORGET;
-    const bool is_owed = row->deputy == KEEP_OWED;
+    const bool owed = row->deputy == KEEP_OWED;
     if (forgets) /* counted twice, it would take a node away that the kernel still has */
         row->deputy = KEEP_ANSWERED;
-    if ((forgets && !is_owed) || request_find(front, head.unique) ||
+    if ((forgets && !owed) || request_find(front, head.unique) ||
         done_at_once(&channel, buf, head.len)) {
         fuse_keep_answered(buf);
         buf_put(buf);
@@ -394,7 +416,7 @@ void fuse_request_again(struct fuse_front *front, struct buf *buf)
             fuse_keep_answered(large);
             buf_put(large);
         }
-    } else if (is_owed) { /* nothing may hold it back or end it, and its thread is elsewhere */
+    } else if (owed) { /* nothing may hold it back or end it, and its thread is elsewhere */
         row->begun_ns = env_now_ns();
         row->since_ns = 0;
         row->interrupted = 0;

@@ -215,6 +215,9 @@ void fuse_serving_pauses(struct fuse_front *front);
 void fuse_serving_resumes(struct fuse_front *front);
 /* Before a RELEASE frees its file (I9). It is answered if it has to wait. */
 may_yield void fuse_await_outrun(struct fuse_request *release, uint64_t fh);
+/* Before a request locks. Waits for the file's closes and unlocks that the keeper has answered, as
+ * these would end the new lock (V3 in deputy.c). The request may be interrupted meanwhile. */
+may_yield void fuse_await_owed(struct fuse_request *request);
 /* Serve the request that *buf holds, which an earlier daemon has read. */
 may_yield void fuse_request_again(struct fuse_front *front, struct buf *buf);
 

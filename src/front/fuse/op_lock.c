@@ -71,7 +71,8 @@ static may_yield int set_lock(struct fuse_request *request, struct client_patien
 {
     struct client_file *file;
     struct client_lock lock;
-    int result = take_lock(request, &file, &lock);
+    fuse_await_owed(request);
+    int result = request->replied ? -ERR_CANCELED : take_lock(request, &file, &lock);
     if (result == 0)
         result = client_lock(file, &lock, patience);
     /* Any process that has the open file may unlock. Only /proc tells of such a wait. */
