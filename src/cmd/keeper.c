@@ -31,7 +31,7 @@
  *     into the mount. The keeper removes the mount's directories from the search paths of the
  *     environment. It looks for no new program if the mount hides the program's path.
  * U5. The keeper tries to start a daemon for as long as the mount lives. A start *fails* if there
- *     is no process for it, or if the daemon does not serve or lives for less than SHORT_LIFE_MS.
+ *     is no process for it, or if the daemon serves for less than SHORT_LIFE_MS, or not at all.
  *     A start that hangs is ended. The keeper pauses longer after each failure.
  * U6. Programs wait for a daemon as they wait for servers: for io_timeout, or for ever with the
  *     option hard. That time counts from the end of the last daemon that has not failed. Then the
@@ -125,6 +125,7 @@ struct life {
     uint32_t pings; /* since its last answer */
     int status;     /* as of waitpid(2) */
     uint64_t ms;
+    uint64_t start_ms; /* the part of that in which programs have waited for it */
 };
 
 /* ---- descriptors as text --------------------------------------------------------------------- */
@@ -315,9 +316,12 @@ static void watch(struct keeper *keeper, int pid, struct life *life)
     for (uint64_t look_ms = 0;;) {
         if (life->ms >= look_ms)
             look_ms = look(keeper, pid, life);
-        const int signo = await_signal(keeper, look_ms < UINT64_MAX ? look_ms - life->ms : look_ms,
-                                       keeper->ready && !life->served);
+        const bool is_away = keeper->ready && !life->served;
+        const int signo =
+            await_signal(keeper, look_ms < UINT64_MAX ? look_ms - life->ms : look_ms, is_away);
         life->ms = process_now_ms() - begun_ms;
+        if (is_away)
+            life->start_ms = life->ms;
         fuse_keep_hear(keeper->socket, &keeper->fds, &life->served);
         if (waitpid(pid, &life->status, WNOHANG) == pid)
             break;
@@ -478,7 +482,7 @@ static int fail_to_start(struct keeper *keeper, const char *why, uint64_t ms)
 static int judge(struct keeper *keeper, const struct life *life)
 {
     const int status = life->status, code = WIFEXITED(status) ? WEXITSTATUS(status) : -1;
-    const bool is_short = !life->served || life->ms < SHORT_LIFE_MS;
+    const bool is_short = !life->served || life->ms - life->start_ms < SHORT_LIFE_MS;
     const char *why = life->trial_fd >= 0 ? trial_end(keeper, life) : NULL;
     if (!is_short) {
         keeper->failures = 0;

@@ -230,6 +230,22 @@ def start_hangs(demo):
         mount.has_arrived()
 
 
+def starts_slowly(demo):
+    """Each daemon is killed as soon as it serves. Its long start does not count as a life."""
+    fifo, short_life = f"{demo.scratch}/slow-fifo", 0.5
+    with Mount(demo, "slow", "io_timeout=1", {"OPENSSL_CONF": fifo}) as mount:
+        os.mkfifo(fifo)
+        for served in range(1, 6):
+            os.kill(cluster.child(mount.keeper), signal.SIGKILL)
+            wait_for(lambda: cluster.read_text(mount.log).count("keeper-restart") == served, 20, "a daemon to end")
+            with open(fifo, "wb"):
+                time.sleep(short_life + 0.1)  # the length of the start
+            wait_for(lambda: cluster.read_text(mount.log).count("mount-ready") > served, 20, "a daemon to serve")
+            if "keeper-refuse" in cluster.read_text(mount.log):
+                return
+        check(False, "programs wait for ever beside daemons that start slowly and die")
+
+
 def forced(demo):
     """A shell completes the path with a slash. To follow that, one has to ask the daemon, which is stopped."""
     with demo.second_mount(name="forced") as mnt, forks.stopped(cluster.child(demo.keeper_pid("forced"))):
@@ -242,7 +258,8 @@ def forced(demo):
 
 def test():
     demo = Cluster(size="1G")
-    scenes = [(refused,), (locked_again,), (held,), (given_up,), (start_hangs,), (forced,), (ended, "unmounted", end_by_umount),
+    scenes = [(refused,), (locked_again,), (held,), (given_up,), (start_hangs,), (starts_slowly,), (forced,),
+              (ended, "unmounted", end_by_umount),
               (ended, "terminated", lambda mount: os.kill(mount.keeper, signal.SIGTERM))]
     with contextlib.ExitStack() as stack:
         for scene, *arguments in scenes:
