@@ -17,7 +17,7 @@ from nfs_wire4 import ALL, ANONYMOUS, NFS4, NO_DELEGATION, READ, WRITE, Client4,
 SHORT_LEASE_S = 4  # of gateway 3
 RECALL_S = 0.9  # a little less than the cluster waits for a delegation
 REVOKED_RECALLABLE = 0x40
-RANGES_MAX = 250  # of an owner in a file
+OLD_RANGES_MAX = 250  # of an owner in a file, at format level 2
 LINK_CALLS_MAX = 48  # of one connection at a time
 
 
@@ -240,14 +240,17 @@ def losing(lab):
 
 
 def many_ranges(lab):
-    """An owner at the limit hears an error, not that he should wait."""
+    """An owner at the limit hears an error, not that he should wait. Only an old gateway's limit is near enough."""
     lab.folder("ranges")
-    client, owner = lab.gateways[1].v4(1), Owner()
-    file = client.open(client.find("data/ranges"), "file", how=create())
-    for index in range(RANGES_MAX):
-        expect(client.lock(file, owner, 2 * index, 1))
-    expect(client.lock(file, owner, 2 * RANGES_MAX, 1), "SERVERFAULT")
-    client.close(file)
+    with cluster.version(cluster.OLD):
+        old = lab.gateway(9)
+    for gateway, status in ((lab.gateways[1], "OK"), (old, "SERVERFAULT")):
+        client, owner = gateway.v4(1), Owner()
+        file = client.open(client.find("data/ranges"), status, how=create())
+        for index in range(OLD_RANGES_MAX):
+            expect(client.lock(file, owner, 2 * index, 1))
+        expect(client.lock(file, owner, 2 * OLD_RANGES_MAX, 1), status)
+        client.close(file)
 
 
 def waiting(lab):
