@@ -100,7 +100,7 @@ uint64_t mem_heap_allocs(const struct mem_heap *heap)
     return heap ? heap->allocs : default_heap.allocs;
 }
 
-[[noreturn]] static void out_of_memory(size_t bytes)
+void mem_exhausted(size_t bytes)
 {
     fprintf(stderr,
             "claudefs: cannot allocate %zu bytes: the machine is out of memory. The process stops; "
@@ -136,7 +136,7 @@ void *mem_alloc(size_t bytes)
 {
     void *block = malloc(bytes + sizeof(struct header));
     if (!block)
-        out_of_memory(bytes);
+        mem_exhausted(bytes);
     return block_adopt(block, sizeof(struct header), bytes);
 }
 
@@ -144,7 +144,7 @@ void *mem_zalloc(size_t bytes)
 {
     void *block = calloc(1, bytes + sizeof(struct header));
     if (!block)
-        out_of_memory(bytes);
+        mem_exhausted(bytes);
     return block_adopt(block, sizeof(struct header), bytes);
 }
 
@@ -154,7 +154,7 @@ void *mem_alloc_aligned(size_t bytes, size_t alignment)
     size_t offset = alignment > sizeof(struct header) ? alignment : sizeof(struct header);
     void *block = aligned_alloc(alignment, round_up(bytes + offset, alignment));
     if (!block)
-        out_of_memory(bytes);
+        mem_exhausted(bytes);
     return block_adopt(block, offset, bytes);
 }
 

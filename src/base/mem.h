@@ -29,5 +29,7 @@ void mem_free(void *pointer); /* NULL is fine */
 char *mem_strdup(const char *text);
 /* alignment: a power of two from 16 to 4096. Freed with mem_free. */
 void *mem_alloc_aligned(size_t bytes, size_t alignment) __attribute__((malloc, returns_nonnull));
+/* End the process as the calls above do. For a library that could not get so many bytes. */
+[[noreturn]] void mem_exhausted(size_t bytes);
 
 #endif

@@ -246,6 +246,30 @@ def starts_slowly(demo):
         check(False, "programs wait for ever beside daemons that start slowly and die")
 
 
+def scarce(demo):
+    """Each daemon has a little more memory. One of them can serve, but lacks the memory for a handshake."""
+    with Mount(demo, "scarce", f"io_timeout={IO_TIMEOUT}") as mount:
+        def log_has(*codes):
+            return sum(map(cluster.read_text(mount.log).count, codes))
+        def has_sent():
+            with contextlib.suppress(OSError):
+                os.fsync(mount.file)
+                return True
+            return False
+        usual = int(cluster.read_text(f"/proc/{cluster.child(mount.keeper)}/statm").split()[0]) * resource.getpagesize()
+        mount.starve()
+        mount.kill_with_unsent()
+        for limit in range(usual - 84 * MIB, usual + 64 * MIB, 4 * MIB):
+            resource.prlimit(mount.keeper, resource.RLIMIT_AS, (limit, mount.limits[1]))
+            starts = log_has("keeper-restart", "keeper-start")
+            wait_for(lambda: log_has("keeper-restart", "keeper-start") > starts or has_sent() or log_has("client-write"),
+                     20, "a daemon to fail, or to send", step=0.1)
+            check(not log_has("client-write"), "a daemon without connections has given written bytes up")
+            if has_sent():
+                break
+        mount.has_arrived()
+
+
 def forced(demo):
     """A shell completes the path with a slash. To follow that, one has to ask the daemon, which is stopped."""
     with demo.second_mount(name="forced") as mnt, forks.stopped(cluster.child(demo.keeper_pid("forced"))):
@@ -258,7 +282,7 @@ def forced(demo):
 
 def test():
     demo = Cluster(size="1G")
-    scenes = [(refused,), (locked_again,), (held,), (given_up,), (start_hangs,), (starts_slowly,), (forced,),
+    scenes = [(refused,), (locked_again,), (held,), (given_up,), (start_hangs,), (starts_slowly,), (scarce,), (forced,),
               (ended, "unmounted", end_by_umount),
               (ended, "terminated", lambda mount: os.kill(mount.keeper, signal.SIGTERM))]
     with contextlib.ExitStack() as stack:

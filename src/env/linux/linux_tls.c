@@ -33,6 +33,7 @@
 #include <poll.h>
 #include <pthread.h>
 #include <signal.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/uio.h>
 #include <unistd.h>
@@ -412,8 +413,27 @@ void linux_keys_free(struct linux_reactor *linux_reactor)
     linux_reactor->keys = NULL;
 }
 
+static void *openssl_realloc(void *block, size_t bytes, const char *file, int line)
+{
+    if (bytes == 0) {
+        free(block);
+        return NULL;
+    }
+    block = realloc(block, bytes);
+    if (!block)
+        mem_exhausted(bytes);
+    return block;
+}
+
+static void *openssl_malloc(size_t bytes, const char *file, int line)
+{
+    return openssl_realloc(NULL, bytes, file, line);
+}
+
 void env_program_begin(void)
 {
+    /* It fails if a library has used OpenSSL before main. Handshakes then fail instead. */
+    (void)CRYPTO_set_mem_functions(openssl_malloc, openssl_realloc, NULL);
     (void)OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, NULL); /* if it fails, so does each use */
 }
 
