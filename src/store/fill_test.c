@@ -13,6 +13,7 @@ struct scene {
     uint32_t count;
     uint32_t blocks;     /* of each extent */
     bool hurries;        /* it does not wait for the disk */
+    bool is_full;        /* the host's file system is nearly so */
     uint32_t growths;    /* extents for which the disk got new blocks */
     uint64_t new_blocks; /* for all of them */
     struct store_extent extents[EXTENTS];
@@ -77,6 +78,7 @@ static void read_all(void *arg)
 static void play(struct scene *scene, uint64_t seed)
 {
     world_init(&scene->world, seed, SEGMENTS);
+    sim_disk_set_full(scene->world.sim, "disk", scene->is_full);
     world_run(&scene->world, write_all, scene);
     world_crash(&scene->world, true);
     world_run(&scene->world, read_all, scene);
@@ -102,6 +104,13 @@ static void streams_get_no_zeroes(void **state)
     assert_int_equal(sparse.new_blocks, dense.new_blocks);
 }
 
+static void a_full_host_gets_no_zeroes(void **state)
+{
+    struct scene scene = {.count = FILL_BLOCKS, .blocks = 1, .is_full = true};
+    play(&scene, SPARSE_SEED);
+    assert_int_equal(scene.growths, scene.count);
+}
+
 /* F2 */
 static void zeroes_overtake_no_data(void **state)
 {
@@ -114,6 +123,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(small_writes_find_their_blocks),
         cmocka_unit_test(streams_get_no_zeroes),
+        cmocka_unit_test(a_full_host_gets_no_zeroes),
         cmocka_unit_test(zeroes_overtake_no_data),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
