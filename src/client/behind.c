@@ -350,7 +350,7 @@ void behind_hurry(struct client_inode *inode)
     waitq_wake_all(&inode->behind.kick);
 }
 
-/* Until all writes so far are settled, or are among those that count has. */
+/* Wait until *count or behind.settled has reached the number of writes that were taken so far. */
 static may_yield int await_count(struct client_inode *inode, const uint64_t *count)
 {
     struct client_behind *behind = &inode->behind;

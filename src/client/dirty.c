@@ -111,7 +111,7 @@ uint32_t client_dirty_life(struct client *client, uint32_t group, uint32_t life,
     return came_through && !PLANT(CLIENT_CUT_IS_LOSS) ? row->cold_starts : life;
 }
 
-/* The row gets the client's newest change, which was made in that life. */
+/* Add the client's newest change to the row. life: of the group when it made the change. */
 static void row_add(struct client *client, struct client_dirty *row, uint32_t life,
                     const struct log_position *end)
 {
@@ -135,7 +135,7 @@ static bool row_flushed(struct client *client, struct client_dirty *row, uint32_
     return true;
 }
 
-/* The same for what is noted by group alone. */
+/* The group has answered a flush. Update its row for syncfs (D5), and that in the kept memory. */
 static void group_flushed(struct client *client, uint32_t group, uint64_t covers,
                           uint32_t cold_starts)
 {

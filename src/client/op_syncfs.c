@@ -10,7 +10,7 @@
 enum { SENDERS = 32 };
 
 struct sending {
-    struct client_work work; /* the caller's patience; his record has no room for so many calls */
+    struct client_work work; /* has no kept record: that has room for only KEPT_CALLS calls */
     struct client_inode **inodes;
     uint32_t count;
 };

@@ -125,7 +125,7 @@ static may_yield void await_early(struct group *group, uint32_t reign)
         (void)waitq_wait(&group->state_waitq, 0);
 }
 
-/* Its removal makes a new epoch. A round before that would wait for the member again. */
+/* Is a member being dropped? A round before the new epoch would wait for that member again. */
 static bool drops_member(const struct group *group)
 {
     for (uint32_t i = 0; i < group->member_count; i++) {

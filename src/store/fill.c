@@ -12,13 +12,12 @@
  *     segment   [ written ][ write | zeroes          ][ hole                ]
  *                          ^ filled before            ^ filled
  *
- * F1  Zeroes go only behind the writer's place in his open segment. Nothing refers to these blocks,
- *     and recovery takes them for the end of the journal.
+ * F1  Zeroes go only behind the write, and only within its open segment. No write to these blocks
+ *     has been submitted. Recovery takes zeroes for the end of the journal.
  * F2  No later write to these blocks is submitted before the zeroes are complete, since a device
  *     may reorder writes. The journal has one write in flight (J2); extent.c holds its writes back.
- * F3  A block gets zeroes at most once between two discards or starts, and only after a row of
- *     small writes. So streams write nothing twice, and the file is at most FILL_BLOCKS longer for
- *     each writer.
+ * F3  Zeroes follow only SMALL_COUNT small writes in succession, so streams write nothing twice. A
+ *     block gets them at most once between two discards or starts. A nearly full host gets none.
  *
  * Crash cases. None, by F1. A start forgets how far segments are filled, and fills them again.
  *

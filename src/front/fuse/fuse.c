@@ -416,7 +416,7 @@ void fuse_request_again(struct fuse_front *front, struct buf *buf)
             fuse_keep_answered(large);
             buf_put(large);
         }
-    } else if (owed) { /* nothing may hold it back or end it, and its thread is elsewhere */
+    } else if (owed) { /* it begins anew: its caller has had an answer, and has gone on */
         row->begun_ns = env_now_ns();
         row->since_ns = 0;
         row->interrupted = 0;
