@@ -270,7 +270,7 @@ may_yield must_check int client_write(struct client_file *file, uint64_t offset,
                                       struct buf_slice data);
 /* Write at the present end of the file, also if other clients have moved it: O_APPEND. more:
  * another part of the same append may follow. No other client writes in between if that part comes
- * within some milliseconds. */
+ * within five seconds. */
 may_yield must_check int client_append(struct client_file *file, struct buf_slice data, bool more);
 /* Copy up to bytes to another place of the same or another file, between servers: copy_file_range.
  * Returns how many; 0: from_offset is at the end of the file or behind it. -EFBIG: offset is behind

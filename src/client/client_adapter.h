@@ -76,8 +76,12 @@ void client_pages_give(struct client_inode *pages);
  * for pages. client_is_paged: may the inode have pages beside such files? */
 void client_pages_read(struct client_file *file);
 bool client_is_paged(const struct client_file *file);
-/* The last client_append of the file said that more may follow, but its call has ended. */
-void client_append_ended(struct client_file *file);
+/* When did the last client_append end, if it said that more may follow? 0: none may follow. A
+ * recall waits for the next part, and calls the function of client_on_latched. The adapter then
+ * says when the program's call has ended. No part follows one that is under way then. The close of
+ * the file ends the call, too. */
+uint64_t client_append_part_ns(struct client *client, uint64_t ino);
+void client_append_ended(struct client *client, uint64_t ino);
 /* Latches, for a kernel that changes pages by itself after an answer. While a file has a latch,
  * no recall of its write lease is answered. The recall calls fn with the context of
  * client_on_forget, and the adapter then has to take the latch off in bounded time. Once fn is set,

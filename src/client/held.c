@@ -19,7 +19,7 @@
  *     held.c         a call needs the write lease    H1 H3 H4 H6 H11 H12 H21 H22 H23 H27
  *     held_pages.c   an adapter gets bytes to keep   H5 H10 H13 H14
  *     held_open.c    a file is opened or closed      H7 H19 H24 H25
- *     held_recall.c  a server recalls either         H2 H8 H9 H15 H16 H17 H18 H20 H26
+ *     held_recall.c  a server recalls either         H2 H8 H9 H15 H16 H17 H18 H20 H26 H29
  *
  * Invariants: how long the write lease is good.
  * H1. A write reaches a server only between held_take_writer and held_give.
@@ -55,8 +55,6 @@
 #include "base/assert.h"
 #include "base/plant.h"
 #include "client/may.h"
-
-#define PART_NS (50 * NS_PER_MS) /* the next part of an append comes within this time */
 
 void held_init(struct client_held *held)
 {
@@ -259,8 +257,7 @@ static bool drops_pages(const struct client_inode *inode)
 int held_take_writer(struct client_inode *inode, bool alone)
 {
     struct client_held *held = &inode->held;
-    bool goes_on = alone && env_now_ns() < held->part_until;
-    goes_on = goes_on || drops_pages(inode);
+    const bool goes_on = held_awaits_part(inode) || drops_pages(inode);
     if (inode->unsettled == 0 && (!goes_on || !held_has_writer(inode, alone))) /* H21 */
         wait_for_recall(held);
     return ask_writer(inode, alone);
@@ -289,11 +286,6 @@ void held_give(struct client_inode *inode)
     assert(held->users > 0);
     if (--held->users == held->lent || held->lent == 0)
         waitq_wake_all(&held->wait);
-}
-
-void held_more(struct client_inode *inode, bool more)
-{
-    inode->held.part_until = more ? env_now_ns() + PART_NS : 0;
 }
 
 /* ---- for adapters ---------------------------------------------------------------------------- */

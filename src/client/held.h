@@ -42,7 +42,9 @@ struct client_held {
     uint32_t renewals;     /* how often such a one got it again, ever */
     struct list writes;
     uint64_t write_count;
-    uint64_t part_until; /* until then, the next part of an append may come */
+    const struct client_file *part_of; /* whose append may have another part; or NULL */
+    uint64_t parts_ended;              /* no part follows the writes up to this number */
+    uint64_t part_ns;                  /* when its last part has ended */
     struct client_turn turn;
     struct waitq wait;
 };
@@ -87,8 +89,6 @@ may_yield must_check int held_take_pages(struct client_file *file, uint64_t offs
 /* Use what we hold, or do not hold, without waiting; for the end of something that used it. */
 void held_use(struct client_inode *inode);
 void held_give(struct client_inode *inode);
-/* The next part of an append may come in a moment, or not. */
-void held_more(struct client_inode *inode, bool more);
 /* The file is open for reading and writing now: pages are good only under the write lease. */
 void held_mixes(struct client_file *file);
 /* A file is closed. was_mixed: it was the last one open for reading and writing. Give back the

@@ -12,6 +12,16 @@ static inline bool held_stores_unseen(const struct client_inode *inode)
     return inode->mixed_files > 0;
 }
 
+#define HELD_PART_NS (5 * NS_PER_S) /* the next part of an append may take so long */
+
+/* H29 in held_recall.c */
+static inline bool held_awaits_part(const struct client_inode *inode)
+{
+    const struct client_held *held = &inode->held;
+    return held->part_of && held->writer == CLIENT_WRITES_ALONE &&
+           env_now_ns() < held->part_ns + HELD_PART_NS;
+}
+
 /* Is the write lease ours, and still good? alone: a shared one does not count. */
 bool held_has_writer(const struct client_inode *inode, bool alone);
 /* When a call that begins now stops asking for a lease. UINT64_MAX: never. */

@@ -41,6 +41,9 @@
  * H26. A drop may wait for a writeback, and that for a truncation, which may wait for servers. So a
  *     recall of a lease that is ours alone says that it is busy meanwhile. It counts as being
  *     served until the drop has ended. A fence would let others miss what programs have stored.
+ * H29. A recall of the write lease waits while another part of an append may come, for HELD_PART_NS
+ *     after each part. All writes go on meanwhile: an adapter may have to wait for them before it
+ *     knows that the append has ended.
  *
  * Limits. A recall of pages waits for the adapter for CLIENT_PAGES_NS at most, but for its own
  * drop without an end. One of the write lease says after BUSY_NS that it is still at work. */
@@ -128,13 +131,12 @@ static may_yield bool drain(struct client_inode *inode, bool writer, uint64_t de
         const bool can_shed = held->writer == CLIENT_WRITES_ALONE && !PLANT(CLIENT_SHED_OUTLASTS);
         const bool sheds = held->sheds > 0 && (!writer || can_shed);
         const bool busy = writer ? held->users > (stuck ? held->lent : 0) : held->lent > 0;
-        const bool used = busy || sheds || latched; /* H5, H16, H18, H20 */
-        if (latched)
-            inode->client->latched(inode->client->forget_context, inode->ino);
-        if (!used && env_now_ns() >= held->part_until)
+        const bool in_parts = writer && held_awaits_part(inode);
+        if (!busy && !sheds && !latched && !in_parts) /* H5, H16, H18, H20, H29 */
             return true;
-        const uint64_t look_ns = !used ? held->part_until : early ? stuck_ns : deadline_ns;
-        (void)waitq_wait(&held->wait, MIN(look_ns, deadline_ns));
+        if ((latched || in_parts) && inode->client->latched)
+            inode->client->latched(inode->client->forget_context, inode->ino);
+        (void)waitq_wait(&held->wait, early ? stuck_ns : deadline_ns);
         if (env_now_ns() >= deadline_ns)
             return false;
     }

@@ -2,13 +2,13 @@
 /* append: the bytes go to the end of the file, wherever other clients have moved it, in one piece
  * (I9 in client.c). With the write lease alone, the end that we know is the end.
  *
- * A program's write may come in parts. If another part may follow, a recall of the lease waits for
- * a moment, so that no other client writes in between. */
-#include "client/client_internal.h"
+ * A program's write may come in parts. If another part may follow, a recall of the lease waits, so
+ * that no other client writes in between (H29 in held_recall.c). */
+#include "client/held_internal.h"
 
 #include "base/assert.h"
 
-static may_yield int append_inode(struct client_inode *inode, struct buf_slice data, bool more)
+static may_yield int append_inode(struct client_inode *inode, struct buf_slice data)
 {
     int result = held_take_writer(inode, true);
     if (result < 0)
@@ -19,7 +19,6 @@ static may_yield int append_inode(struct client_inode *inode, struct buf_slice d
         return result;
     }
     if (behind_take(inode, BEHIND_AT_END, data)) {
-        held_more(inode, more);
         held_give(inode);
         return 0;
     }
@@ -32,15 +31,24 @@ static may_yield int append_inode(struct client_inode *inode, struct buf_slice d
         result = -EFBIG;
     else if (result == 0)
         result = client_write_inode(inode, inode->attr.size, data, &end);
-    held_more(inode, more && result == 0);
     held_give(inode);
     return result;
 }
 
-void client_append_ended(struct client_file *file)
+uint64_t client_append_part_ns(struct client *client, uint64_t ino)
 {
-    held_more(file->inode, false);
-    waitq_wake_all(&file->inode->held.wait);
+    const struct client_inode *inode = client_inode_find(client, ino);
+    return inode && held_awaits_part(inode) ? inode->held.part_ns : 0;
+}
+
+void client_append_ended(struct client *client, uint64_t ino)
+{
+    struct client_inode *inode = client_inode_find(client, ino);
+    if (!inode)
+        return;
+    inode->held.part_of = NULL;
+    inode->held.parts_ended = inode->held.write_count;
+    waitq_wake_all(&inode->held.wait);
 }
 
 int client_append(struct client_file *file, struct buf_slice data, bool more)
@@ -64,9 +72,13 @@ int client_append(struct client_file *file, struct buf_slice data, bool more)
         result = queued;
     if (result == 0) {
         do /* again, if the lease was taken from us meanwhile: the end may be another one */
-            result = append_inode(inode, data, more);
+            result = append_inode(inode, data);
         while (result == -ERR_REVOKED || result == -ERR_TRUNCATED);
     }
+    /* Nothing has yielded since held_give, so no recall has gone on. */
+    const bool goes_on = more && result >= 0 && write.number > inode->held.parts_ended;
+    inode->held.part_of = goes_on ? file : NULL;
+    inode->held.part_ns = env_now_ns();
     client_change_end(&change);
     fiber_mutex_unlock(&inode->append_lock);
     held_write_ends(inode, &write);

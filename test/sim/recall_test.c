@@ -4,7 +4,8 @@
  * Method: one mount has read a file; another one overwrites some of it, and its program goes on as
  * soon as the write is answered. The next open on the first mount must find the file changed, or
  * the mount would keep its old pages. Then one mount appends, and keeps its turn, while the other
- * one makes the file longer. Arguments: seeds (default: one). */
+ * one makes the file longer. At last it pauses for seconds between two parts of an append, while
+ * the other one appends. Arguments: seeds (default: one). */
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -87,13 +88,42 @@ static void piece_fill(uint8_t *bytes, uint32_t number)
     memset(bytes, (int)number + 1, PIECE);
 }
 
+static void append_piece(struct run *run, struct client_file *file, uint32_t number, bool more)
+{
+    struct buf *buf = buf_new(PIECE);
+    piece_fill(buf->data, number);
+    CHECK(client_append(file, (struct buf_slice){buf, 0, PIECE}, more));
+    buf_put(buf);
+}
+
 static void append_fiber(void *arg)
 {
     struct run *run = arg;
-    struct buf *buf = buf_new(PIECE);
-    piece_fill(buf->data, run->pieces++);
-    CHECK(client_append(run->file, (struct buf_slice){buf, 0, PIECE}, false));
-    buf_put(buf);
+    append_piece(run, run->file, run->pieces++, false);
+    run->done = true;
+}
+
+/* The other mount goes on after the first part. */
+static void two_parts_fiber(void *arg)
+{
+    struct run *run = arg;
+    const uint32_t first = run->pieces;
+    run->pieces += 2;
+    append_piece(run, run->file, first, true);
+    run->done = true;
+    fiber_sleep(3 * NS_PER_S);
+    append_piece(run, run->file, first + 1, false);
+}
+
+static void rival_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct client_file *file;
+    CHECK(client_open(run->reader, &root, run->ino, &file));
+    if (!run->failed) {
+        append_piece(run, file, run->pieces++, false);
+        CHECK(client_release(file));
+    }
     run->done = true;
 }
 
@@ -148,7 +178,9 @@ static bool run_seed(uint64_t seed, bool asked)
     while (run->pieces < PIECES && passed && !run->failed)
         passed = cluster_run_fiber(&run->cluster, writer, append_fiber, run, &run->done) &&
                  cluster_run_fiber(&run->cluster, reader, grow_fiber, run, &run->done);
-    sim_run_for(sim, 2 * NS_PER_S); /* the writer has the file open, and may believe an old size */
+    passed = passed && cluster_run_fiber(&run->cluster, writer, two_parts_fiber, run, &run->done) &&
+             cluster_run_fiber(&run->cluster, reader, rival_fiber, run, &run->done);
+    sim_run_for(sim, 4 * NS_PER_S); /* the writer has the file open, and may believe an old size */
     passed = passed && cluster_run_fiber(&run->cluster, writer, compare_fiber, run, &run->done);
     passed = passed && !run->failed && run->stale == 0 && run->wrong == 0;
     printf("%s seed %llu stale %u of %u, wrong %u of %u, %s %d\n", passed ? "ok" : "FAILED",

@@ -17,7 +17,6 @@ import sqlite3
 import struct
 import subprocess
 import sys
-import threading
 import time
 
 import cluster
@@ -213,50 +212,6 @@ def appends(one, two, rounds=300):
     with open(f"{two}/appended", "rb") as copy:
         check(copy.read(5) == b"first" and os.fstat(copy.fileno()).st_size == 32 * rounds,
               "not appended")
-
-
-def append_records(path, letter, buffers, size, count):
-    """Each record is one call. Its buffers begin at pages."""
-    file, record = os.open(path, os.O_WRONLY | os.O_APPEND), [mmap.mmap(-1, size) for _ in range(buffers)]
-    for buffer in record:
-        buffer.write(letter * size)
-    for _ in range(count):
-        check(os.writev(file, record) == buffers * size, "a whole record")
-
-
-def append_until(path, stop, seconds, by_new_threads):
-    """As dd bs=1M does behind a slow pipe, or a loop of such dd. True: it was told to stop in time."""
-    file, block, end = os.open(path, os.O_WRONLY | os.O_APPEND), mmap.mmap(-1, 1 << 20), time.monotonic() + seconds
-    while time.monotonic() < end and not stop.wait(0.01):
-        writer = threading.Thread(target=os.write, args=(file, block))
-        if by_new_threads:
-            writer.start()
-            writer.join()
-        else:
-            writer.run()
-    return stop.is_set()
-
-
-def look_at_appended(own, path, stop):
-    cluster.wait_for(lambda: os.stat(own).st_size > 2 << 20, 20, "the first appends")
-    os.stat(path)
-    stop.set()
-
-
-def parts_of_appends(one, two):
-    """Linux cuts these calls into parts. Another mount gets the file between two calls, and only then (front/fuse/append.c)."""
-    for buffers, size, count in (300, 80, 40), (1024, 80, 20), (1, 2 << 20, 12):
-        cluster.put(f"{one}/records", b"")
-        together(*[(append_records, f"{top}/records", letter, buffers, size, count) for top, letter in ((one, b"a"), (two, b"b"))])
-        text, record = cluster.read(f"{one}/records"), buffers * size
-        whole = [text[at:at + record] for at in range(0, len(text), record)]
-        check(sorted(whole) == [b"a" * record] * count + [b"b" * record] * count, f"records of {buffers} times {size} bytes are whole")
-    for by_new_threads in False, True:
-        cluster.put(f"{one}/records", b"")
-        stop = multiprocessing.Event()
-        in_time, _ = together((append_until, f"{one}/records", stop, 5, by_new_threads), (look_at_appended, f"{one}/records", f"{two}/records", stop))
-        check(in_time, f"a stat ends while another mount appends, {by_new_threads=}")
-    os.unlink(f"{one}/records")
 
 
 def append_busily(path, start, seconds):
@@ -1061,7 +1016,6 @@ def parts(demo, one, two):
         "mappings": lambda: mappings(one, two),
         "moved": lambda: moved_directories(one, two),
         "appends": lambda: appends(one, two),
-        "parts of appends": lambda: parts_of_appends(one, two),
         "crowded log": lambda: crowded_log(demo, one, two),
         "resized": lambda: resized(one, two),
         "copies": lambda: copies(demo, one, two),

@@ -6,18 +6,9 @@
 
 #include "client/client.h"
 
+struct fuse_front;
 struct fuse_request;
 struct fuse_write_in;
-
-/* What is known of the last part that was appended to a file. */
-struct fuse_appended {
-    uint64_t ino;       /* 0: free */
-    uint32_t thread;    /* who has sent it */
-    bool gathers;       /* a call with many buffers was seen */
-    uint64_t looked_ns; /* when /proc was last asked for that */
-    uint64_t calls;     /* that the thread had ended before; UINT64_MAX: not known */
-    uint64_t since_ns;  /* when the call of that part has begun; 0: it has ended */
-};
 
 enum fuse_append {
     FUSE_NO_APPEND,
@@ -30,5 +21,7 @@ enum fuse_append {
 may_yield enum fuse_append fuse_append_of(const struct fuse_request *request,
                                           struct client_file *file, const struct fuse_write_in *in,
                                           bool is_direct);
+/* No visit gets to the file. Wait until its append has probably ended (J3). */
+may_yield void fuse_append_await(struct fuse_front *front, uint64_t ino);
 
 #endif

@@ -117,7 +117,7 @@ struct fuse_front {
     struct fuse_latch latches[FUSE_WAITED]; /* by inode */
     struct list latch_waiters;
     struct fiber_mutex append_turns[FUSE_WAITED]; /* by inode */
-    struct fuse_appended appended[FUSE_WAITED];   /* under these turns */
+    uint64_t unvisited_ns;                        /* J3 in append.c */
     struct fuse_waits *waits;                     /* in the kept memory */
     struct list patients;                         /* W6 in patience.c: the oldest one first */
     struct fuse_waited outage;                    /* W6, too */

@@ -8,6 +8,7 @@
  * Way. Such a call leaves a latch on the inode. It has the inode's lock until it ends. So the latch
  * goes when somebody else is seen to have the lock, or when the same thread makes another call.
  * Most latches go that way, and cost nothing. If somebody has to wait, a visit takes the lock.
+ * A recall learns in the same way that an append has had its last part (append.c).
  *
  * Invariants.
  * Z1. The write lease stays here while there is a latch (H20 in client/held_recall.c). So the last
@@ -53,6 +54,8 @@ static void unlatch(struct fuse_front *front, uint64_t ino)
 void fuse_latch_passed(const struct fuse_request *request, uint64_t ino)
 {
     unlatch(request->front, ino);
+    if (request->head.opcode != FUSE_WRITE) /* that may be the next part */
+        client_append_ended(request->front->client, ino);
 }
 
 static may_yield void visit_until_unlatched(struct fuse_front *front, uint64_t ino)
@@ -82,19 +85,40 @@ void fuse_latch_await(const struct fuse_request *request)
     visit_until_unlatched(front, ino);
 }
 
-/* A recall waits for the latch of this inode. */
+/* The client ends the wait for a call that stands still. */
+static may_yield void visit_until_appended(struct fuse_front *front, uint64_t ino)
+{
+    struct fuse_visit *visit;
+    int result = -ERR_TIMED_OUT;
+    while (result == -ERR_TIMED_OUT) {
+        if (client_append_part_ns(front->client, ino) == 0)
+            return;
+        result = fuse_visit_lock(front, ino, env_now_ns() + LOOK_NS, &visit);
+    }
+    if (result == -EOPNOTSUPP)
+        fuse_append_await(front, ino);
+    client_append_ended(front->client, ino);
+    if (result == 0)
+        fuse_visit_unlock(visit);
+}
+
+/* A recall waits for the latch of this inode, or for the end of an append. */
 struct waiter {
     struct list link; /* in front->latch_waiters */
     struct fuse_front *front;
     uint64_t ino;
+    bool is_asked; /* since it has last looked */
 };
 
 static may_yield void waiter_fiber(void *arg)
 {
     struct waiter *waiter = arg;
     fuse_serving_resumes(waiter->front); /* a visit takes us for a request */
-    while (client_is_latched(waiter->front->client, waiter->ino))
+    while (waiter->is_asked) {
+        waiter->is_asked = false;
         visit_until_unlatched(waiter->front, waiter->ino);
+        visit_until_appended(waiter->front, waiter->ino);
+    }
     fuse_serving_pauses(waiter->front);
     list_remove(&waiter->link);
     mem_free(waiter);
@@ -105,11 +129,13 @@ void fuse_latch_recalled(void *context, uint64_t ino)
     struct fuse_front *front = context;
     struct waiter *waiter;
     list_for_each (waiter, &front->latch_waiters, link) {
-        if (waiter->ino == ino)
+        if (waiter->ino == ino) {
+            waiter->is_asked = true;
             return;
+        }
     }
     waiter = mem_alloc(sizeof *waiter);
-    *waiter = (struct waiter){.front = front, .ino = ino};
+    *waiter = (struct waiter){.front = front, .ino = ino, .is_asked = true};
     list_push_back(&front->latch_waiters, &waiter->link);
     fiber_spawn("fuse-latch", waiter_fiber, waiter);
 }

@@ -526,20 +526,6 @@ int fuse_caller_rwf(const struct fuse_request *request, bool runs_on)
                : 0;
 }
 
-uint64_t fuse_caller_buffers(const struct fuse_request *request, bool runs_on)
-{
-    static const long plain[] = {SYS_write, SYS_pwrite64};
-    static const long gathering[] = {SYS_writev, SYS_pwritev, SYS_pwritev2};
-    char text[FUSE_CALLER_TEXT];
-    long number;
-    unsigned third;
-    if (!call_read(request, runs_on, text) || sscanf(text, "%ld %*x %*x %x", &number, &third) != 2)
-        return 0;
-    return is_among(number, gathering, ARRAY_COUNT(gathering))
-               ? third
-               : is_among(number, plain, ARRAY_COUNT(plain));
-}
-
 bool fuse_thread_renames(const struct fuse_request *request)
 {
     static const long renames[] = {

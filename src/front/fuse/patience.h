@@ -42,8 +42,6 @@ may_yield enum fuse_lock_state fuse_caller_lock(const struct fuse_request *reque
 /* The flags of its pwritev2(2): RWF_APPEND, ... 0: it is in another call, or not known.
  * runs_on: perhaps the thread does not wait for the answer. */
 may_yield int fuse_caller_rwf(const struct fuse_request *request, bool runs_on);
-/* How many buffers does its call write? 0: it is no write(2) or the like, or not known. */
-may_yield uint64_t fuse_caller_buffers(const struct fuse_request *request, bool runs_on);
 #ifndef RWF_NOAPPEND
 #define RWF_NOAPPEND 0x20 /* since Linux 6.9 */
 #endif

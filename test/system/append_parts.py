@@ -1,0 +1,177 @@
+#!/usr/bin/env python3
+# SPDX-License-Identifier: MIT
+"""Linux cuts a large append, or one with many buffers, into parts. Another mount gets the file between two calls, and only then
+(front/fuse/append.c)."""
+import contextlib
+import ctypes
+import mmap
+import os
+import platform
+import select
+import struct
+import threading
+import time
+
+import cluster
+from cluster import Cluster, check, note, put, read, run, wait_for
+from forks import end, start, stopped
+
+STALL_S = 0.5  # a busy machine may hide the fault, but cannot fail the test
+AIO_CALLS = {"x86_64": (206, 209, 208), "aarch64": (0, 2, 4)}[platform.machine()]  # io_setup, io_submit, io_getevents
+IOCB_CMD_PWRITEV = 8
+
+
+def open_log(path):
+    return os.open(path, os.O_WRONLY | os.O_APPEND)
+
+
+def buffer_of(letter, size):
+    """It begins at a page."""
+    buffer = mmap.mmap(-1, size)
+    buffer.write(letter * size)
+    return buffer
+
+
+def submit(fd, buffers):
+    """writev by io_submit. /proc shows no buffers of it, and Linux does not count it."""
+    call, context, event = ctypes.CDLL(None).syscall, ctypes.c_ulong(), ctypes.create_string_buffer(32)
+    vector = ctypes.create_string_buffer(b"".join(struct.pack("2Q", ctypes.addressof(ctypes.c_char.from_buffer(one)), len(one))
+                                                  for one in buffers))
+    block = ctypes.create_string_buffer(struct.pack("2QHhI4Q2I", 0, 0, IOCB_CMD_PWRITEV, 0, fd, ctypes.addressof(vector), len(buffers), 0, 0, 0, 0))
+    one = ctypes.c_long(1)
+    check(call(AIO_CALLS[0], 1, ctypes.byref(context)) == 0, "io_setup")
+    check(call(AIO_CALLS[1], context, one, ctypes.byref(ctypes.c_void_p(ctypes.addressof(block)))) == 1, "io_submit")
+    check(call(AIO_CALLS[2], context, one, one, event, None) == 1, "io_getevents")
+    return struct.unpack("4q", event)[2]
+
+
+def append_records(path, letter, buffers, size, count):
+    fd, record = open_log(path), [buffer_of(letter, size) for _ in range(buffers)]
+    return all(os.writev(fd, record) == buffers * size for _ in range(count))
+
+
+def records(paths):
+    """Two mounts append records without a pause."""
+    for buffers, size, count in (300, 80, 40), (1024, 80, 20), (1024, 1, 200), (1, 2 << 20, 12):
+        put(paths[0], b"")
+        for pid in [start(lambda path=path, letter=letter: append_records(path, letter, buffers, size, count))
+                    for path, letter in zip(paths, (b"a", b"b"))]:
+            end(pid, "an appender")
+        text, record = read(paths[0]), buffers * size
+        whole = [text[at:at + record] for at in range(0, len(text), record)]
+        check(sorted(whole) == [b"a" * record] * count + [b"b" * record] * count, f"records of {buffers} times {size} bytes are whole")
+
+
+def append_until(path, size, stop, by_new_threads):
+    """As dd does behind a pipe, or a loop of such dd. True: it was told to stop in time."""
+    fd, block, until = open_log(path), buffer_of(b"a", size), time.monotonic() + 5
+    while not select.select([stop], [], [], size / 1e8)[0]:
+        if time.monotonic() > until:
+            return False
+        writer = threading.Thread(target=os.write, args=(fd, block))
+        if by_new_threads:
+            writer.start()
+            writer.join()
+        else:
+            writer.run()
+    return True
+
+
+def busy_appender(paths):
+    """Each of his parts may be cut, and the next one comes at once."""
+    for size, by_new_threads in (1 << 20, False), (1 << 20, True), (1000, False):
+        put(paths[0], b"")
+        stop, stops = os.pipe()
+        pid = start(lambda: append_until(paths[0], size, stop, by_new_threads))
+        wait_for(lambda: os.stat(paths[0]).st_size > 2 * size, 20, "the first appends")
+        os.stat(paths[1])
+        os.write(stops, b"!")
+        end(pid, f"a stat while another mount appends {size} bytes again and again, {by_new_threads=},")
+        os.close(stop)
+        os.close(stops)
+
+
+def stalled(paths, slow, write, buffers, size):
+    """The last buffer of the call is a mapped file whose mount is stopped. The parts before it have been served by then."""
+    slow_path, slow_pid = slow
+    put(paths[0], b"")
+    (ready, is_ready), (go, goes), (done, is_done) = os.pipe(), os.pipe(), os.pipe()
+
+    def append_slowly():
+        fd, source = open_log(paths[0]), os.open(slow_path, os.O_RDONLY)
+        os.posix_fadvise(source, 0, 0, os.POSIX_FADV_DONTNEED)
+        record = [buffer_of(b"a", size) for _ in range(buffers)] + [mmap.mmap(source, 1, access=mmap.ACCESS_COPY)]
+        os.write(is_ready, b"!")
+        os.read(go, 1)
+        return os.write(fd, b"a") == 1 and write(fd, record) == buffers * size + 1
+
+    first = start(append_slowly)
+    os.read(ready, 1)
+    with stopped(slow_pid):
+        os.write(goes, b"!")
+        wait_for(lambda: os.stat(paths[0]).st_size > 1, 20, "the first part", step=0.001)
+        second = start(lambda: os.write(open_log(paths[1]), b"b") + os.write(is_done, b"!"))
+        select.select([done], [], [], STALL_S)
+    end(first, "the long append")
+    end(second, "the other mount's append")
+    text = read(paths[1])
+    check(text == b"a" * (buffers * size + 2) + b"b", f"{write.__name__} of {buffers} buffers: byte {text.find(b'b')} of {len(text)} is another mount's")
+    for fd in ready, is_ready, go, goes, done, is_done:
+        os.close(fd)
+
+
+def idle_appender(paths):
+    """His last part was as large as a request. Others need not wait for a next one."""
+    put(paths[0], b"")
+    fd, block, times = open_log(paths[0]), buffer_of(b"a", 1 << 20), []
+    for count in range(1, 10):
+        os.write(fd, block)
+        os.fsync(fd)
+        began = time.monotonic()
+        check(os.stat(paths[1]).st_size == count << 20, "the size")
+        times.append(time.monotonic() - began)
+    os.close(fd)
+    note(f"a stat after a large append: {min(times) * 1000:.1f} ms")
+    check(max(times) < 4, "a stat does not wait for a part that never comes")
+
+
+@contextlib.contextmanager
+def mount_without_handles(demo):
+    place = f"{demo.base}/plain"
+    os.mkdir(place)
+    run("setpriv", "--bounding-set", "-dac_read_search", cluster.CLAUDEFS, "mount", demo.status()["nodes"][0]["addr"], place, env=demo.env)
+    try:
+        yield place
+    finally:
+        run("umount", "-l", place)
+
+
+@contextlib.contextmanager
+def detached_mount(demo):
+    """No visit gets to it (J3)."""
+    with demo.second_mount(name="detached") as place:
+        fd = os.open(place, os.O_RDONLY)
+    try:
+        yield f"/proc/self/fd/{fd}"
+    finally:
+        os.close(fd)
+
+
+def test():
+    demo = Cluster(nodes=1, copies=1)
+    with demo.second_mount() as other, demo.second_mount(name="slow") as slow_top, contextlib.ExitStack() as stack:
+        put(f"{demo.mnt}/source", b"a")
+        slow = f"{slow_top}/source", cluster.child(int(read(f"{demo.base}/slow.pid").split()[0]))
+        for top in [demo.mnt] + ([stack.enter_context(mount_without_handles(demo))] if os.geteuid() == 0 else []):
+            paths = [f"{top}/log", f"{other}/log"]
+            records(paths)
+            busy_appender(paths)
+            idle_appender(paths)
+            stalled(paths, slow, os.writev, 1, 2 << 20)
+            stalled(paths, slow, submit, 600, 1)
+        paths = [f"{stack.enter_context(detached_mount(demo))}/log", f"{other}/log"]
+        busy_appender(paths)
+        idle_appender(paths)
+
+
+cluster.main(test)
