@@ -20,7 +20,7 @@ import time
 
 ROOT, FILE = 1, 2
 OPCODES = {1: "LOOKUP", 2: "FORGET", 3: "GETATTR", 4: "SETATTR", 9: "MKDIR", 10: "UNLINK", 11: "RMDIR", 12: "RENAME", 14: "OPEN",
-           15: "READ", 16: "WRITE", 18: "RELEASE", 22: "GETXATTR", 25: "FLUSH", 26: "INIT", 32: "SETLK", 42: "BATCH_FORGET", 43: "FALLOCATE", 45: "RENAME2",
+           15: "READ", 16: "WRITE", 18: "RELEASE", 22: "GETXATTR", 25: "FLUSH", 26: "INIT", 32: "SETLK", 35: "CREATE", 42: "BATCH_FORGET", 43: "FALLOCATE", 45: "RENAME2",
            47: "COPY_FILE_RANGE", 50: "SYNCFS"}
 ASYNC_READ, BIG_WRITES, AUTO_INVAL_DATA, POSIX_ACL, HANDLE_KILLPRIV_V2 = 1 << 0, 1 << 5, 1 << 12, 1 << 20, 1 << 28
 POSIX_LOCKS = 1 << 1
@@ -36,7 +36,7 @@ Request = collections.namedtuple("Request", "name unique node body")
 class Tiny:
     def __init__(self, content):
         self.content, self.owner, self.changes = bytearray(content), 0, 1
-        self.kind = stat.S_IFREG
+        self.kind, self.mode = stat.S_IFREG, 0o666
         self.open_flags = KEEP_CACHE
         self.init_flags = 0  # further ones
         self.name_s = self.attr_s = 0  # for how long names and attributes are valid
@@ -60,7 +60,7 @@ class Tiny:
     # ---- the daemon
 
     def attributes(self, node):
-        mode, size = (stat.S_IFDIR | 0o777, 0) if node != FILE else (self.kind | 0o666, len(self.content))
+        mode, size = (stat.S_IFDIR | 0o777, 0) if node != FILE else (self.kind | self.mode, len(self.content))
         return struct.pack("6Q10I", node, size, 0, 0, self.changes, self.changes, 0, 0, 0, mode, 1, self.owner, 0, 0, 4096, 0)
 
     def answer_to(self, request):
@@ -108,6 +108,10 @@ class Tiny:
                 self.held.append(request)
             else:
                 self.answer(request)
+
+    def count(self, name):
+        """Of the requests so far."""
+        return sum(request.name == name for request in self.seen)
 
     def start_notice(self, code, body):
         return self.start(os.write, self.device, struct.pack("IiQ", 16 + len(body), code, 0) + body)
