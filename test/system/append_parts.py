@@ -19,6 +19,8 @@ from forks import end, start, stopped
 STALL_S = 0.5  # a busy machine may hide the fault, but cannot fail the test
 AIO_CALLS = {"x86_64": (206, 209, 208), "aarch64": (0, 2, 4)}[platform.machine()]  # io_setup, io_submit, io_getevents
 IOCB_CMD_PWRITEV = 8
+IN_CLOSE_NOWRITE, IN_OPEN = 0x10, 0x20
+libc = ctypes.CDLL(None)
 
 
 def open_log(path):
@@ -34,7 +36,7 @@ def buffer_of(letter, size):
 
 def submit(fd, buffers):
     """writev by io_submit. /proc shows no buffers of it, and Linux does not count it."""
-    call, context, event = ctypes.CDLL(None).syscall, ctypes.c_ulong(), ctypes.create_string_buffer(32)
+    call, context, event = libc.syscall, ctypes.c_ulong(), ctypes.create_string_buffer(32)
     vector = ctypes.create_string_buffer(b"".join(struct.pack("2Q", ctypes.addressof(ctypes.c_char.from_buffer(one)), len(one))
                                                   for one in buffers))
     block = ctypes.create_string_buffer(struct.pack("2QHhI4Q2I", 0, 0, IOCB_CMD_PWRITEV, 0, fd, ctypes.addressof(vector), len(buffers), 0, 0, 0, 0))
@@ -121,15 +123,20 @@ def stalled(paths, slow, write, buffers, size):
 
 
 def idle_appender(paths):
-    """His last part was as large as a request. Others need not wait for a next one."""
+    """His last part was as large as a request. Others need not wait for a next one. No watch sees the visit that tells so."""
     put(paths[0], b"")
+    watcher = libc.inotify_init()
+    check(libc.inotify_add_watch(watcher, os.path.dirname(paths[0]).encode(), IN_OPEN | IN_CLOSE_NOWRITE) > 0, "a watch")
     fd, block, times = open_log(paths[0]), buffer_of(b"a", 1 << 20), []
+    os.read(watcher, 4096)  # this open
     for count in range(1, 10):
         os.write(fd, block)
         os.fsync(fd)
         began = time.monotonic()
         check(os.stat(paths[1]).st_size == count << 20, "the size")
         times.append(time.monotonic() - began)
+    check(not select.select([watcher], [], [], 0)[0], "inotify tells of an open that no program has made")
+    os.close(watcher)
     os.close(fd)
     note(f"a stat after a large append: {min(times) * 1000:.1f} ms")
     check(max(times) < 4, "a stat does not wait for a part that never comes")

@@ -23,6 +23,7 @@
 
 #include <fcntl.h>
 #include <limits.h>
+#include <sched.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -115,8 +116,8 @@ static bool visit_name(struct visitor *visitor, const char *place)
     return fd >= 0 && leave(visitor, fd);
 }
 
-/* As open(2). */
-static int open_node(int root, uint64_t node)
+/* As open(2). The thread is in the root of the mount. */
+static int open_node(uint64_t node)
 {
     enum { FILEID_INO64_GEN = 0x81 }; /* fuse_encode_fh of Linux */
     alignas(struct file_handle) uint8_t room[sizeof(struct file_handle) + 3 * sizeof(uint32_t)];
@@ -124,16 +125,16 @@ static int open_node(int root, uint64_t node)
     const struct file_handle head = {.handle_bytes = sizeof words, .handle_type = FILEID_INO64_GEN};
     memcpy(room, &head, sizeof head);
     memcpy(room + sizeof head, words, sizeof words);
-    return open_by_handle_at(root, (void *)room, O_PATH | O_CLOEXEC);
+    return open_by_handle_at(AT_FDCWD, (void *)room, O_PATH | O_CLOEXEC);
 }
 
 /* False: we lack the right, or /proc. */
-static bool visit_node(struct visitor *visitor, int root)
+static bool visit_node(struct visitor *visitor)
 {
     const struct errand *errand = &visitor->errand;
     const bool opens = *errand->attribute || errand->peeks || errand->sets;
     char path[64];
-    const int fd = open_node(root, opens ? errand->node : errand->handle);
+    const int fd = open_node(opens ? errand->node : errand->handle);
     if (fd < 0)
         return errno == ESTALE && !opens;
     if (errand->sets) {
@@ -146,26 +147,28 @@ static bool visit_node(struct visitor *visitor, int root)
     return leave(visitor, fd) && done;
 }
 
-/* The root of the mount, or -1. Another file system must not get a handle: it might take the node
- * for an address. */
-static int open_root(const char *place, uint32_t device_number)
+/* Make the root of the mount the working directory of this thread alone. A handle takes no
+ * descriptor with O_PATH, and any other open would cost requests and show in inotify. Another file
+ * system must not get a handle: it might take the node for an address. */
+static bool enter_root(const char *place, uint32_t device_number)
 {
-    const int fd = open(place, O_RDONLY | O_DIRECTORY | O_CLOEXEC); /* O_PATH would not do */
-    if (fd < 0 || fuse_lies_on(fd, device_number))
-        return fd;
+    const int fd = open(place, O_PATH | O_DIRECTORY | O_CLOEXEC);
+    if (fd < 0)
+        return false;
+    const bool is_in = fuse_lies_on(fd, device_number) && unshare(CLONE_FS) == 0 && fchdir(fd) == 0;
     close(fd);
-    return -1;
+    return is_in;
 }
 
 /* True: the mount is there. */
 static bool visit_at(void *context, const char *place)
 {
     struct visitor *visitor = context;
-    const int root = open_root(place, visitor->device_number);
-    const bool done = root >= 0 && visit_node(visitor, root);
-    if (root >= 0)
-        close(root);
-    return done || (*visitor->errand.name ? visit_name(visitor, place) : root >= 0);
+    const bool is_in = enter_root(place, visitor->device_number);
+    const bool done = is_in && visit_node(visitor);
+    if (is_in && chdir("/") < 0)
+        _exit(1); /* the mount would stay busy for ever */
+    return done || (*visitor->errand.name ? visit_name(visitor, place) : is_in);
 }
 
 static int64_t do_visit(void *arg)

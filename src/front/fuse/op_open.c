@@ -11,7 +11,6 @@
 #include "front/fuse/owner.h"
 #include "front/fuse/share.h"
 #include "front/fuse/tail.h"
-#include "front/fuse/visit.h"
 
 static bool is_large(const struct client_file *file)
 {
@@ -274,8 +273,7 @@ int fuse_op_opendir(struct fuse_request *request)
     struct client_file *file = client_pin(request->front->client, request->head.nodeid);
     struct fuse_open_out out = {.fh = fuse_handle_add(&request->front->handles, file)};
     fuse_keep_file(&request->front->handles, request->head.unique, &out);
-    if (!fuse_visit_enters(request)) /* the watch's notification would spoil the visit */
-        fuse_acl_watch(request->front, request->head.nodeid);
+    fuse_acl_watch(request->front, request->head.nodeid);
     int result = fuse_reply(request, &out, sizeof out);
     return result < 0 ? open_undo(request, out.fh, result) : 0;
 }

@@ -51,7 +51,7 @@ may_yield void fuse_visit_await_shortened(struct fuse_front *front, uint64_t ino
 /* Wait for the end of a visit of the inode, if one is under way; for a second at most. */
 may_yield void fuse_visit_await(struct fuse_front *front, uint64_t ino);
 
-/* Is this a request of the notifier, which opens the root at the start of a visit? */
+/* Is this a request of the notifier, which enters the root at the start of a visit? */
 bool fuse_visit_enters(const struct fuse_request *request);
 /* Is this LOOKUP or REMOVEXATTR one of a visit? NULL: no. The result is good until the next yield.
  */
