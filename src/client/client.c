@@ -204,15 +204,24 @@ static struct client_inode *lazy_find(struct client *client)
     return NULL;
 }
 
+struct flush_all {
+    struct client *client;
+    struct waitq wait;
+    uint32_t refs;
+    bool has_next;
+    bool done;
+};
+
 /* The kernel forgets to release files that were closed just before an unmount. */
-static struct client_inode *writer_find(struct client *client)
+static struct client_inode *writer_find(struct client *client, bool has_next)
 {
     struct htable_node *node;
     for (node = htable_walk(&client->inodes, NULL); node;
          node = htable_walk(&client->inodes, node)) {
         struct client_inode *inode = container_of(node, struct client_inode, node);
         /* Where writes are on their way, servers have to look at the file first. */
-        if (inode->held.writer == CLIENT_WRITES_ALONE && inode->held.users == 0)
+        if (inode->held.writer == CLIENT_WRITES_ALONE && inode->held.users == 0 &&
+            (!has_next || client_append_part_ns(client, inode->ino) == 0)) /* H30 in held.c */
             return inode;
     }
     return NULL;
@@ -220,9 +229,9 @@ static struct client_inode *writer_find(struct client *client)
 
 static may_yield int give_back(void *context, uint32_t index)
 {
-    struct client *client = context;
+    const struct flush_all *flush = context;
     struct client_inode *inode;
-    while ((inode = writer_find(client)) != NULL) {
+    while ((inode = writer_find(flush->client, flush->has_next)) != NULL) {
         client_inode_get(inode);
         inode->held.writer = CLIENT_READS_ONLY;
         if (client_inode_end_writer(inode) < 0)
@@ -232,13 +241,6 @@ static may_yield int give_back(void *context, uint32_t index)
     }
     return 0;
 }
-
-struct flush_all {
-    struct client *client;
-    struct waitq wait;
-    uint32_t refs;
-    bool done;
-};
 
 static void flush_all_put(struct flush_all *flush)
 {
@@ -265,18 +267,19 @@ static may_yield void flush_all_fiber(void *arg)
     relaxed_settle(flush->client);
     flush->client->ends = true;
     (void)gather_each(GIVERS, (struct gather_width){"client-end", GIVERS}, give_back,
-                      flush->client); /* it has no errors */
+                      flush); /* it has no errors */
     flush->done = true;
     waitq_wake_all(&flush->wait);
     flush_all_put(flush);
 }
 
-void client_flush_all(struct client *client)
+static may_yield void flush_to_end(struct client *client, bool has_next)
 {
     uint64_t deadline_ns = env_now_ns() + END_NS;
-    if (lazy_find(client) || writer_find(client)) {
+    if (lazy_find(client) || writer_find(client, has_next)) {
         struct flush_all *flush = mem_zalloc(sizeof *flush);
         flush->client = client;
+        flush->has_next = has_next;
         flush->refs = 2; /* ours and the fiber's: the fiber may outlive our wait */
         waitq_init(&flush->wait);
         fiber_spawn("client-flush", flush_all_fiber, flush);
@@ -289,6 +292,16 @@ void client_flush_all(struct client *client)
     (void)client_accesses_send(client); /* the others are lost */
     client_closed_drain(client, deadline_ns);
     cache_log_drain(client->cache, deadline_ns);
+}
+
+void client_flush_all(struct client *client)
+{
+    flush_to_end(client, false);
+}
+
+void client_flush_for_next(struct client *client)
+{
+    flush_to_end(client, true);
 }
 
 struct leaving {

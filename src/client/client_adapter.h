@@ -82,6 +82,9 @@ bool client_is_paged(const struct client_file *file);
  * the file ends the call, too. */
 uint64_t client_append_part_ns(struct client *client, uint64_t ino);
 void client_append_ended(struct client *client, uint64_t ino);
+/* client_flush_all, if another process continues the session. It gets the write leases of files
+ * whose append may go on. */
+may_yield void client_flush_for_next(struct client *client);
 /* Latches, for a kernel that changes pages by itself after an answer. While a file has a latch,
  * no recall of its write lease is answered. The recall calls fn with the context of
  * client_on_forget, and the adapter then has to take the latch off in bounded time. Once fn is set,

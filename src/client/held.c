@@ -16,7 +16,7 @@
  *
  * Four files share struct client_held, and the numbers of their invariants.
  *
- *     held.c         a call needs the write lease    H1 H3 H4 H6 H11 H12 H21 H22 H23 H27
+ *     held.c         a call needs the write lease    H1 H3 H4 H6 H11 H12 H21 H22 H23 H27 H30
  *     held_pages.c   an adapter gets bytes to keep   H5 H10 H13 H14
  *     held_open.c    a file is opened or closed      H7 H19 H24 H25
  *     held_recall.c  a server recalls either         H2 H8 H9 H15 H16 H17 H18 H20 H26 H29
@@ -49,7 +49,11 @@
  *     request that the kernel has sent it still locks pages. So until the adapter has dropped all
  *     pages, we ask whether the lease is still ours, which does not wait for that recall.
  * H21. A recall waits for a write that the last process had begun (P5 in kept.c). That write needs
- *     the lease. So until it has ended, writes ask as in H11, and do not wait for the recall. */
+ *     the lease. So until it has ended, writes ask as in H11, and do not wait for the recall.
+ * H30. The last process may have ended between two parts of an append (H29 in held_recall.c). It
+ *     keeps that lease. So a recall waits for the next part of each file that is open to append,
+ *     unless a server says that the lease is not ours alone. Writes ask as in H11 meanwhile. Until
+ *     a server has said either, the recall waits only as long as for a latch (H20). */
 #include "client/held_internal.h"
 
 #include "base/assert.h"
@@ -65,12 +69,20 @@ void held_init(struct client_held *held)
 
 /* ---- what we have ---------------------------------------------------------------------------- */
 
+void held_check_part(struct client_inode *inode, const struct wire_attr *attr)
+{
+    if (!(attr->flags & ATTR_WRITER))
+        inode->held.part_of = NULL;
+    inode->held.doubts_part = false;
+}
+
 void held_learn(struct client_inode *inode, const struct meta_call *meta, uint64_t asked_ns)
 {
     const struct wire_attr *attr = &meta->rep.attr;
     struct client_held *held = &inode->held;
     if (attr->flags & ATTR_WRITER)
         behind_learn(inode, meta->rep.grants);
+    held_check_part(inode, attr);
     const bool overtaken = known_is_recalled(inode->client, inode->ino, asked_ns, attr->change) ||
                            asked_ns <= inode->client->fenced_ns;
     if ((overtaken && !meta->is_local) || held->ends > 0)
@@ -177,6 +189,7 @@ void held_void(void *context)
         struct client_inode *inode = container_of(node, struct client_inode, node);
         drop_unheld(inode);
         inode->held.writer = CLIENT_READS_ONLY;
+        inode->held.part_of = NULL;
         behind_void(inode);
     }
 }
@@ -195,19 +208,38 @@ uint64_t held_patience_end_ns(const struct client *client)
     return deadline_ns ? deadline_ns : UINT64_MAX;
 }
 
+void held_inherit(struct client_file *file)
+{
+    struct client_held *held = &file->inode->held;
+    held->shrank = true;                                                 /* K7 in known.c */
+    if ((file->access & META_WRITES) && (file->access & META_APPENDS)) { /* H30 */
+        held->part_of = file;
+        held->part_ns = env_now_ns();
+        held->doubts_part = true;
+    }
+}
+
+static bool inherits_part(const struct client_inode *inode)
+{
+    return inode->held.writer == CLIENT_READS_ONLY && held_awaits_part(inode);
+}
+
+/* H11, H21, H30 */
 static bool owes_write(const struct client_inode *inode)
 {
-    return inode->behind.fenced || inode->held.agains > 0 || inode->unsettled > 0; /* H11, H21 */
+    return inode->behind.fenced || inode->held.agains > 0 || inode->unsettled > 0 ||
+           inherits_part(inode);
 }
 
 uint32_t held_hurry_flags(const struct client_inode *inode)
 {
     const struct client_held *held = &inode->held;
-    const bool hurries = held->writer == CLIENT_WRITES_ALONE || inode->restored || /* H12 */
-                         (held->recalls > 0 && owes_write(inode));
+    const bool inherits = inode->restored || inherits_part(inode); /* H12, H30 */
+    const bool hurries =
+        held->writer == CLIENT_WRITES_ALONE || inherits || (held->recalls > 0 && owes_write(inode));
     const bool has_given_up = held->given_up_ns != 0 && !PLANT(CLIENT_STILL_AFTER_END); /* H27 */
     const bool may_have = held->writer == CLIENT_WRITES_ALONE ||
-                          held->recalls > held->page_recalls || (inode->restored && !has_given_up);
+                          held->recalls > held->page_recalls || (inherits && !has_given_up);
     return (hurries && may_have ? META_WRITER_STILL : 0) |
            (hurries || held->users > 0 || held->page_recalls > 0 ? META_YIELDS : 0); /* H5 */
 }
@@ -258,7 +290,8 @@ int held_take_writer(struct client_inode *inode, bool alone)
 {
     struct client_held *held = &inode->held;
     const bool goes_on = held_awaits_part(inode) || drops_pages(inode);
-    if (inode->unsettled == 0 && (!goes_on || !held_has_writer(inode, alone))) /* H21 */
+    const bool is_awaited = inode->unsettled > 0 || inherits_part(inode); /* H21, H30 */
+    if (!is_awaited && (!goes_on || !held_has_writer(inode, alone)))
         wait_for_recall(held);
     return ask_writer(inode, alone);
 }

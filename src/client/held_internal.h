@@ -17,9 +17,7 @@ static inline bool held_stores_unseen(const struct client_inode *inode)
 /* H29 in held_recall.c */
 static inline bool held_awaits_part(const struct client_inode *inode)
 {
-    const struct client_held *held = &inode->held;
-    return held->part_of && held->writer == CLIENT_WRITES_ALONE &&
-           env_now_ns() < held->part_ns + HELD_PART_NS;
+    return inode->held.part_of && env_now_ns() < inode->held.part_ns + HELD_PART_NS;
 }
 
 /* Is the write lease ours, and still good? alone: a shared one does not count. */

@@ -8,6 +8,7 @@ import mmap
 import os
 import platform
 import select
+import signal
 import struct
 import threading
 import time
@@ -93,8 +94,9 @@ def busy_appender(paths):
         os.close(stops)
 
 
-def stalled(paths, slow, write, buffers, size):
-    """The last buffer of the call is a mapped file whose mount is stopped. The parts before it have been served by then."""
+def stalled(paths, slow, write, buffers, size, before=None, after=None):
+    """The last buffer of the call is a mapped file whose mount is stopped. The parts before it have been served by then.
+    before, after: what happens meanwhile, before and after the other mount has asked for the file."""
     slow_path, slow_pid = slow
     put(paths[0], b"")
     (ready, is_ready), (go, goes), (done, is_done) = os.pipe(), os.pipe(), os.pipe()
@@ -112,14 +114,25 @@ def stalled(paths, slow, write, buffers, size):
     with stopped(slow_pid):
         os.write(goes, b"!")
         wait_for(lambda: os.stat(paths[0]).st_size > 1, 20, "the first part", step=0.001)
+        if before:
+            before()
         second = start(lambda: os.write(open_log(paths[1]), b"b") + os.write(is_done, b"!"))
         select.select([done], [], [], STALL_S)
+        if after:
+            after()
     end(first, "the long append")
     end(second, "the other mount's append")
     text = read(paths[1])
     check(text == b"a" * (buffers * size + 2) + b"b", f"{write.__name__} of {buffers} buffers: byte {text.find(b'b')} of {len(text)} is another mount's")
     for fd in ready, is_ready, go, goes, done, is_done:
         os.close(fd)
+
+
+def replace_daemon(demo, pid, blow):
+    """H30 in client/held.c"""
+    old = demo.mount_pid()
+    os.kill(pid, blow)
+    wait_for(lambda: not cluster.start_ticks(old), 20, "the end of the daemon", step=0.001)
 
 
 def idle_appender(paths):
@@ -176,6 +189,10 @@ def test():
             idle_appender(paths)
             stalled(paths, slow, os.writev, 1, 2 << 20)
             stalled(paths, slow, submit, 600, 1)
+        for replace in (lambda: replace_daemon(demo, demo.mount_pid(), signal.SIGKILL),
+                        lambda: replace_daemon(demo, demo.keeper_pid(), signal.SIGUSR2)):
+            for when in "before", "after":
+                stalled([f"{demo.mnt}/log", f"{other}/log"], slow, os.writev, 1, 2 << 20, **{when: replace})
         paths = [f"{stack.enter_context(detached_mount(demo))}/log", f"{other}/log"]
         busy_appender(paths)
         idle_appender(paths)

@@ -21,8 +21,8 @@
  * J3. If no visit is possible, only parts of more than half a request count as cut. A recall then
  *     waits until no such part has come for GAP_NS, or for UNVISITED_NS in all.
  *
- * Limits. Another mount may write into a call that stands still for 5 s, after J3, or if the
- * mount's process is replaced between two parts. */
+ * Limits. Another mount may write into a call that stands still for 5 s, or after J3. So it may if
+ * the mount's process is replaced during a call whose file was not opened with O_APPEND. */
 #include "front/fuse/append.h"
 
 #include <fcntl.h>

@@ -685,7 +685,10 @@ static may_yield void front_drain(struct fuse_front *front)
 {
     uint64_t deadline_ns = env_now_ns() + END_WAIT_NS;
     fuse_pins_end(front, deadline_ns);
-    client_flush_all(front->client);
+    if (front->leaves)
+        client_flush_for_next(front->client);
+    else
+        client_flush_all(front->client);
     while (front->serving > 0 && env_now_ns() < deadline_ns)
         (void)waitq_wait(&front->idle, deadline_ns);
     if (front->serving > 0)
