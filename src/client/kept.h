@@ -187,19 +187,17 @@ struct client_kept {
 
 /* What programs were told is done, and servers may not have. */
 struct kept_unsent {
-    bool any;
+    bool any;       /* of the next two */
     uint64_t bytes; /* of writes */
     bool steps;     /* there are changes in delegated directories */
+    bool times;     /* of modification */
 };
 struct kept_unsent kept_unsent(const struct client_kept *kept);
 /* The same in parts, for a process that has not mapped the memory. */
 void kept_unsent_add_runs(struct kept_unsent *unsent, const struct kept_run runs[KEPT_RUNS]);
-static inline void kept_unsent_add_batch(struct kept_unsent *unsent, const struct kept_batch *batch)
-{
-    unsent->steps |= batch->group != 0 && batch->sent < batch->used;
-    unsent->any |= unsent->steps;
-}
-/* Is there any of that, or a time of modification? */
+void kept_unsent_add_batch(struct kept_unsent *unsent, const struct kept_batch *batch);
+void kept_unsent_add_times(struct kept_unsent *unsent, const struct kept_mtime rows[KEPT_MTIMES]);
+/* Is there any of that, times included? */
 bool kept_has_unsent(const struct client_kept *kept);
 /* Another mount is to continue the session, perhaps after a restart of the machine. It calls
  * client_files_restored, without any file. */

@@ -10,19 +10,31 @@ void kept_unsent_add_runs(struct kept_unsent *unsent, const struct kept_run runs
     }
 }
 
+void kept_unsent_add_batch(struct kept_unsent *unsent, const struct kept_batch *batch)
+{
+    unsent->steps |= batch->group != 0 && batch->sent < batch->used;
+    unsent->any |= unsent->steps;
+}
+
+void kept_unsent_add_times(struct kept_unsent *unsent, const struct kept_mtime rows[KEPT_MTIMES])
+{
+    for (uint32_t i = 0; i < KEPT_MTIMES; i++)
+        unsent->times |= rows[i].ino != 0;
+}
+
 struct kept_unsent kept_unsent(const struct client_kept *kept)
 {
     struct kept_unsent unsent = {0};
     kept_unsent_add_runs(&unsent, kept->behind.runs);
     for (uint32_t i = 0; i < KEPT_BATCHES; i++)
         kept_unsent_add_batch(&unsent, &kept->steps.batches[i]);
+    if (kept->mtime_any)
+        kept_unsent_add_times(&unsent, kept->mtimes);
     return unsent;
 }
 
 bool kept_has_unsent(const struct client_kept *kept)
 {
-    bool any = kept_unsent(kept).any;
-    for (uint32_t i = 0; kept->mtime_any && i < KEPT_MTIMES; i++)
-        any |= kept->mtimes[i].ino != 0;
-    return any;
+    const struct kept_unsent unsent = kept_unsent(kept);
+    return unsent.any || unsent.times;
 }

@@ -117,6 +117,7 @@ static may_yield int set_all(struct client *client, const struct client_cred *cr
         result = queued;
     if (result == 0 && (wanted.valid & (META_SET_MTIME | META_SET_MTIME_NOW)) && inode->unsure == 0)
         inode->mtime_lazy.ns = 0; /* what the user says now counts */
+    kept_mtime_sent(inode);
     if (result == 0)
         result = setattr_locked(client, cred, ino, &wanted, &attr);
     fiber_mutex_unlock(&inode->meta_lock);

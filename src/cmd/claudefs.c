@@ -147,6 +147,7 @@ static const struct command_option mount_options[] = {
     {"servers-fd", 0, "FD", "with --keeper: the servers that the last daemon knew"},
     {"cache-fd", 0, "FD", "with --keeper: the cache_dir, wherever it is by now"},
     {"kept-fd", 0, "FD", "with --keeper: its file of writes that are not sent"},
+    {"keeper-stays", 0, NULL, "with --keeper: do not end before servers have all writes"},
     OPTIONS_END,
 };
 static const struct command_option umount_options[] = {

@@ -318,9 +318,10 @@ EVENT("keeper-start", "The next process of a running mount cannot start.",
 EVENT("keeper-refuse", "No process of a running mount could start for all of io_timeout.",
       "Calls fail with EIO. Open files work again when a process starts, and it sends the writes.",
       "Remove the cause that the lines keeper-start name.")
-EVENT("keeper-unsent", "A mount has ended with writes to send, and no process for that can start.",
+EVENT("keeper-unsent", "A mount has ended with writes to send, and without a process for that.",
       "Its keeper stays, and tries again. Other mounts do not see those writes yet.",
-      "Remove the cause that the lines keeper-start name. SIGQUIT ends the keeper, and loses them.")
+      "Remove the cause that the lines keeper-start name, and let it reach the servers. SIGQUIT "
+      "ends the keeper, and loses them.")
 EVENT("keeper-version", "The newly installed program cannot take over the running mount.",
       "The mount goes on with the old version.", "Unmount and mount again to get the new one.")
 EVENT("keeper-end", "The keeper has given up starting a process for its mount.",

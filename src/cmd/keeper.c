@@ -38,16 +38,18 @@
  *     keeper answers their calls with EIO, until a daemon serves (front/fuse/deputy.c).
  * U7. The memory has bytes that programs were told are written. After an unmount or SIGTERM the
  *     keeper tries for END_MS more. If the memory still has something for servers, the keeper
- *     *stays*, and goes on trying. Only SIGQUIT makes it give that up. The log says how much it is.
+ *     *stays*, and goes on trying. Its daemons then wait for servers for ever. Only SIGQUIT makes
+ *     it give that up. The log says how much it is.
+ * U8. A keeper that stays must not keep programs waiting where nobody will answer. So it *lets go*
+ *     of the device when a daemon has ended the mount, or has died with the option fuse_uring
+ *     (front/fuse/queues.c). Linux then fails all calls. That needs no rights, and no unmount.
  *
  * Crash cases. The keeper is killed: the daemon sends what it keeps back, and ends, too. Without a
  * keeper, the next crash would lose that. Programs then get ENOTCONN until `claudefs mount` is
  * called for the same place; they do not write into the directory below.
  *
  * Limits. A daemon that has begun to serve and then hangs is noticed only on trial, and only if its
- * reactor stands still. Kill any other one. The keeper cannot answer for a mount with the option
- * fuse_uring, so it unmounts that after io_timeout. Only root can do so while files are open.
- * Another user's keeper gives up then. */
+ * reactor stands still. Kill any other one. */
 #include "cmd/keeper.h"
 
 #include <errno.h>
@@ -98,6 +100,7 @@ struct keeper {
     struct fuse_keep_fds fds; /* those that daemons get */
     int socket;               /* the keeper's end */
     int servers_fd;
+    int ended_fd; /* stands for a device whose mount has ended (U8) */
     sigset_t signals;
     int signals_fd; /* can be read while one of them waits */
     struct fuse_deputy *deputy;
@@ -172,6 +175,18 @@ int keeper_fd(const char *text)
 
 /* ---- the daemon's life ----------------------------------------------------------------------- */
 
+/* Then its device number may be another mount's. */
+static bool is_unmounted(const struct keeper *keeper)
+{
+    return keeper->fds.device_count == 0 || fuse_device_has_ended(keeper->fds.devices[0]);
+}
+
+/* U7. Only what is not sent is left of the mount. */
+static bool only_sends(const struct keeper *keeper)
+{
+    return keeper->stays && !keeper->may_lose && is_unmounted(keeper);
+}
+
 /* Adds the option to argv if there is such a descriptor. Returns the new count. */
 static uint32_t pass_fd(const char **argv, uint32_t count, const char *option, int fd)
 {
@@ -188,13 +203,15 @@ static uint32_t pass_fd(const char **argv, uint32_t count, const char *option, i
     const struct mount_serve *serve = keeper->serve;
     char fds[FDS_TEXT_BYTES];
     sigset_t child;
-    const char *argv[22] = {keeper->program, "mount", "--foreground", "--keeper", fds};
+    const char *argv[23] = {keeper->program, "mount", "--foreground", "--keeper", fds};
     uint32_t count = 5;
     fds_print(&keeper->fds, fds);
     count = pass_fd(argv, count, "--servers-fd", keeper->servers_fd);
     count = pass_fd(argv, count, "--ready-fd", serve->ready_fd);
     count = pass_fd(argv, count, "--cache-fd", serve->cache.dir);
     count = pass_fd(argv, count, "--kept-fd", serve->cache.kept);
+    if (keeper->stays)
+        argv[count++] = "--keeper-stays";
     argv[count++] = "--source";
     argv[count++] = serve->source;
     if (serve->options) {
@@ -214,7 +231,7 @@ static uint32_t pass_fd(const char **argv, uint32_t count, const char *option, i
     sigemptyset(&child);
     sigaddset(&child, SIGCHLD);
     sigprocmask(SIG_UNBLOCK, &child, NULL);
-    if (keeper->is_to_end)
+    if (keeper->is_to_end && !only_sends(keeper))
         (void)raise(SIGTERM); /* U3 */
     int result = process_exec_fd(program_fd, argv);
     log_error("keeper-start", "program=%s why=\"%s\"", keeper->program, strerror(-result));
@@ -276,12 +293,6 @@ static void drop_answer(void)
     (void)sigtimedwait(&answer, NULL, &(struct timespec){0}); /* there may be none */
 }
 
-/* Then its device number may be another mount's. */
-static bool is_unmounted(const struct keeper *keeper)
-{
-    return keeper->fds.device_count == 0 || fuse_device_has_ended(keeper->fds.devices[0]);
-}
-
 static bool is_ending(const struct keeper *keeper)
 {
     return keeper->is_to_end || is_unmounted(keeper);
@@ -337,6 +348,18 @@ static void watch(struct keeper *keeper, int pid, struct life *life)
     keeper->ready |= life->served;
 }
 
+/* U8. No daemon runs. A notifier that is stuck has the device, too; only root can help that. */
+static void let_go(const struct keeper *keeper)
+{
+    const bool is_mounted = !is_unmounted(keeper);
+    if (is_mounted)
+        fuse_front_abort(keeper->serve->path, keeper->fds.device_number);
+    if (is_mounted && keeper->is_to_end)
+        (void)!fuse_front_unmount(keeper->serve->path, keeper->fds.device_number);
+    for (uint32_t i = 0; i < keeper->fds.device_count; i++)
+        (void)dup3(keeper->ended_fd, keeper->fds.devices[i], O_CLOEXEC); /* both are open */
+}
+
 /* Wait before the next start. An end that is asked for needs no daemon. */
 static void pause_ms(struct keeper *keeper, uint64_t ms)
 {
@@ -366,12 +389,21 @@ static int end_mount(const struct keeper *keeper)
     return mount_end(place, MOUNT_END_FORCE);
 }
 
+/* Empty: there is nothing. */
+static void unsent_print(const struct keeper *keeper, char text[MOUNT_UNSENT_TEXT])
+{
+    const struct kept_unsent unsent = fuse_deputy_unsent(keeper->deputy);
+    mount_unsent_print(unsent, text);
+    if (!text[0] && unsent.times)
+        snprintf(text, MOUNT_UNSENT_TEXT, "times of modification");
+}
+
 static int give_up(const struct keeper *keeper, const char *why)
 {
     char unsent[MOUNT_UNSENT_TEXT] = "";
     const int result = end_mount(keeper);
     if (keeper->ready)
-        mount_unsent_print(fuse_deputy_unsent(keeper->deputy), unsent);
+        unsent_print(keeper, unsent);
     if (unsent[0])
         log_error("mount-lost", "path=%s lost=\"%s\" why=\"no daemon has sent them\"",
                   keeper->serve->path, unsent);
@@ -433,25 +465,27 @@ static void try_anew(struct keeper *keeper)
 static bool must_stay(struct keeper *keeper)
 {
     char unsent[MOUNT_UNSENT_TEXT];
-    mount_unsent_print(fuse_deputy_unsent(keeper->deputy), unsent);
+    unsent_print(keeper, unsent);
     if (keeper->may_lose || !unsent[0])
         return false;
     if (!keeper->stays)
         log_error("keeper-unsent",
                   "path=%s unsent=\"%s\" effect=\"the keeper stays until a daemon sends them\" "
-                  "fix=\"let it start one; kill -QUIT %d loses them\"",
+                  "fix=\"let it start one, and reach servers; kill -QUIT %d loses them\"",
                   keeper->serve->path, unsent, keeper->pid);
     keeper->stays = true;
     return true;
 }
 
-/* U6. Where the keeper cannot answer, the kernel does so after a forced unmount. False: programs
- * would hang for as long as the keeper has the device. */
-static bool frees_programs(const struct keeper *keeper)
+/* U8. Call it before each start. */
+static void end_if_unanswered(struct keeper *keeper)
 {
-    if (!refuses(keeper) || fuse_deputy_can_act(keeper->deputy))
-        return true;
-    return end_mount(keeper) == 0 && is_unmounted(keeper);
+    if (is_unmounted(keeper) || fuse_deputy_can_act(keeper->deputy))
+        return;
+    log_error("fuse-uring", "mountpoint=%s why=\"its process has died\" effect=\"the mount ends\"",
+              keeper->serve->path);
+    let_go(keeper);
+    (void)must_stay(keeper); /* nobody has asked for this end */
 }
 
 /* U5. A start that began ms ago has failed. Returns an exit code, or -1: start the next one. */
@@ -461,7 +495,7 @@ static int fail(struct keeper *keeper, uint64_t ms)
     const bool is_first = keeper->failures++ == 0;
     if (is_ending(keeper) && keeper->end_ms == UINT64_MAX)
         keeper->end_ms = now_ms - ms + END_MS;
-    if ((now_ms >= keeper->end_ms && !must_stay(keeper)) || !frees_programs(keeper))
+    if (now_ms >= keeper->end_ms && !must_stay(keeper))
         return give_up(keeper, "no daemon goes on");
     pause_ms(keeper,
              is_first || ms >= START_MS ? 0 : MIN(keeper->away_ms + PAUSE_MIN_MS, PAUSE_MAX_MS));
@@ -503,6 +537,11 @@ static int judge(struct keeper *keeper, const struct life *life)
         return code;
     if (!keeper->ready)
         return give_up(keeper, "the daemon died before the mount was ready");
+    if (code == EX_TEMPFAIL && keeper->stays) {
+        if (keeper->may_lose)
+            return give_up(keeper, "SIGQUIT");
+        let_go(keeper);
+    }
     if (code == EX_TEMPFAIL) {
         try_anew(keeper); /* perhaps there is another program by now */
         keeper->fds.crashed = false;
@@ -557,7 +596,7 @@ static void avoid_the_mount(struct keeper *keeper)
 
 static int keeper_open(struct keeper *keeper)
 {
-    int sockets[2];
+    int sockets[2], ends[2];
     char dir[1024];
     int result = process_program_dir(dir, sizeof dir);
     if (result < 0)
@@ -568,8 +607,11 @@ static int keeper_open(struct keeper *keeper)
     keeper->servers_fd = memfd_create("claudefs-servers", MFD_CLOEXEC);
     keeper->proven_fd = open("/proc/self/exe", O_PATH | O_CLOEXEC);
     if (keeper->proven_fd < 0 || keeper->fds.memory < 0 || keeper->servers_fd < 0 ||
-        socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, sockets) < 0)
+        socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, sockets) < 0 ||
+        pipe2(ends, O_CLOEXEC) < 0)
         return -errno;
+    close(ends[0]);
+    keeper->ended_fd = ends[1]; /* fuse_device_has_ended says so of it */
     keeper->socket = sockets[0];
     keeper->fds.keeper = sockets[1];
     (void)signal(SIGPIPE, SIG_IGN); /* a log that takes no more must not end the mount */
@@ -602,6 +644,7 @@ int keeper_run(const struct mount_serve *serve, uint64_t patience_ms)
     const int result = keeper_open(&keeper);
     int exit_code = result < 0 ? give_up(&keeper, error_text(result)) : -1;
     while (exit_code < 0) {
+        end_if_unanswered(&keeper);
         struct life life = {.trial_fd = trial_begin(&keeper)};
         fflush(NULL);
         const int pid = fork(), error = -errno;

@@ -250,6 +250,7 @@ int command_mount(const struct command_line *line)
             .options = command_value(line, "options"),
             .ready_fd = process_ready_fd(command_value(line, "ready-fd")),
             .servers_fd = keeper_fd(command_value(line, "servers-fd")),
+            .keeper_stays = keeper && command_flag(line, "keeper-stays"),
             .cache = {keeper_fd(command_value(line, "cache-fd")),
                       keeper_fd(command_value(line, "kept-fd"))},
         };

@@ -43,7 +43,8 @@ struct serving {
     int notifier;
     int notifier_pid;
     int ready_fd;
-    bool leaving; /* a signal has asked for the end */
+    bool leaving;  /* a signal has asked for the end */
+    bool is_alone; /* the keeper has been killed */
 };
 
 static void ready(void *context)
@@ -117,6 +118,7 @@ static void on_alone(void *context, int signo)
              signo, serving->serve->path);
     if (!serving->leaving)
         reactor_spawn(serving->reactor, "mount-alone", alone_fiber, serving);
+    serving->is_alone = true;
     serving->leaving = true;
 }
 
@@ -170,7 +172,7 @@ static may_yield int serve_fiber(void *context)
     struct client *client;
     const struct client_options client_options = {
         .io_timeout_ns = serving->options.io_timeout_ns,
-        .hard = serving->options.hard,
+        .hard = serving->options.hard || serving->serve->keeper_stays,
         .believe_ns = serving->options.believe_ns,
         .delegates = !serving->options.no_delegate &&
                      !(serving->options.flags & (MS_RDONLY | MS_SYNCHRONOUS | MS_DIRSYNC)),
@@ -186,6 +188,7 @@ static may_yield int serve_fiber(void *context)
         .flags = serving->options.flags,
         .inode32 = serving->options.inode32,
         .stays = serving->options.own_core,
+        .sends_all = serving->serve->keeper_stays,
         .private = serving->options.private_mount,
         .idmap = serving->options.idmap,
         .switched = serving->options.switched,
@@ -291,6 +294,8 @@ int mount_serve(const struct mount_serve *serve)
     }
     if (result >= 0)
         result = session_run("mount", serve_fiber, &serving);
+    if (result == 0 && serve->keeper_stays && !serving.is_alone && kept_has_unsent(serving.kept))
+        result = 1; /* a signal has ended it; the keeper decides */
     if (result == 0)
         tell_loss(&serving);
     if (result <= 0)

@@ -15,6 +15,7 @@ struct mount_serve {
     const char *options; /* of -o, or NULL */
     int ready_fd;        /* gets "ok" or a reason, or -1 */
     int servers_fd;      /* the keeper's note of the servers (mount_servers.h), or -1 */
+    bool keeper_stays;   /* for what is not sent: nothing may be given up (U7 in keeper.c) */
     struct mount_cache_fds cache;
     struct fuse_keep_fds fds;
 };

@@ -18,9 +18,9 @@ import urllib.request
 
 import cluster
 from cluster import CLAUDEFS, Cluster, check, cpu_ns, note, raises, reads, run, start_ticks, wait_for
+from own_mounts import uring_offered
 
 MIB = 1 << 20
-URING = "/sys/module/fuse/parameters/enable_uring"
 WAITING_MAX = 96  # of front/fuse/queues.c
 
 
@@ -210,24 +210,6 @@ def follows(demo):
 
 
 # ---- FUSE over io_uring
-
-@contextlib.contextmanager
-def uring_offered():
-    """True if the kernel offers it to new mounts, until the block ends."""
-    try:
-        knob = os.open(URING, os.O_RDWR)
-    except OSError:
-        yield False
-        return
-    fcntl.flock(knob, fcntl.LOCK_EX)  # against another run of this test
-    before = os.pread(knob, 1, 0)
-    try:
-        os.pwrite(knob, b"Y", 0)
-        yield True
-    finally:
-        os.pwrite(knob, before, 0)
-        os.close(knob)
-
 
 def lock_waiters(mount):
     """More programs wait on one core than its queue has entries. The holder can still unlock."""

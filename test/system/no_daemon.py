@@ -9,6 +9,7 @@ import multiprocessing
 import os
 import re
 import resource
+import shutil
 import signal
 import subprocess
 import time
@@ -16,25 +17,49 @@ import time
 import cluster
 import forks
 from cluster import CLAUDEFS, Cluster, check, note, run, start_ticks, wait_for
+from own_mounts import NOBODY, home_of_nobody, mounts, uring_offered
 
 IO_TIMEOUT = 3
 SLACK = 1.5  # of a busy machine
+USER = 65534
 END = 5      # umount
 MIB = 1 << 20
 DATA = os.urandom(100000)
 SERVERS = multiprocessing.Lock()  # of the scene that stops them
 
 
-class Mount:
-    """It has a file open."""
+def prlimit(pid, kind, *limits):
+    """As resource.prlimit. Root may lack the right to change a user's limits."""
+    owner = os.stat(f"/proc/{pid}")
+    os.setresgid(owner.st_gid, -1, -1)
+    os.setresuid(owner.st_uid, -1, -1)
+    try:
+        return resource.prlimit(pid, kind, *limits)
+    finally:
+        os.setresuid(0, -1, -1)
+        os.setresgid(0, -1, -1)
 
-    def __init__(self, demo, name, options, env=None):
-        self.demo, self.name, self.path, self.log = demo, name, f"{demo.base}/{name}", f"{demo.dir}/{name}.log"
+
+def stop_servers(demo, stack):
+    for pid in demo.pids(mount=False):
+        os.kill(pid, signal.SIGSTOP)
+        stack.callback(os.kill, pid, signal.SIGCONT)
+
+
+class Mount:
+    """It has a file open. home: that of an ordinary user, who makes the mount."""
+
+    def __init__(self, demo, name, options, env=None, home=None):
+        self.demo, self.name, self.path, self.log = demo, name, f"{home or demo.base}/{name}", f"{home or demo.dir}/{name}.log"
         os.mkdir(self.path)
-        run(CLAUDEFS, "mount", demo.status()["nodes"][0]["addr"], self.path, "-o", options, "--log", self.log,
+        if home:
+            env = {"CLAUDEFS_KEY": shutil.copy(demo.key(), f"{self.path}.key"), "XDG_STATE_HOME": home}
+            for path in (self.path, env["CLAUDEFS_KEY"]):
+                os.chown(path, USER, USER)
+        run(*(NOBODY if home else []), CLAUDEFS, "mount", demo.status()["nodes"][0]["addr"], self.path, "-o", options, "--log", self.log,
             "--pid-file", f"{self.path}.pid", env={**os.environ, **(env or {})})
-        self.keeper = demo.keeper_pid(name)
-        self.limits = resource.prlimit(self.keeper, resource.RLIMIT_AS)
+        self.keeper = int(cluster.read_text(f"{self.path}.pid").split()[0])
+        self.limits = prlimit(self.keeper, resource.RLIMIT_AS)
         self.file = self.open("file")
 
     def open(self, name):
@@ -42,10 +67,10 @@ class Mount:
 
     def starve(self):
         """The next daemons lack memory."""
-        resource.prlimit(self.keeper, resource.RLIMIT_AS, (64 * MIB, self.limits[1]))
+        prlimit(self.keeper, resource.RLIMIT_AS, (64 * MIB, self.limits[1]))
 
     def feed(self):
-        resource.prlimit(self.keeper, resource.RLIMIT_AS, self.limits)
+        prlimit(self.keeper, resource.RLIMIT_AS, self.limits)
 
     def kill_with_unsent(self, closes=False):
         """The daemon dies with bytes that no server has."""
@@ -54,9 +79,7 @@ class Mount:
         daemon = cluster.child(self.keeper)
         with SERVERS, contextlib.ExitStack() as stops:
             os.write(self.file, DATA)  # the lease is fresh now
-            for pid in self.demo.pids(mount=False):
-                os.kill(pid, signal.SIGSTOP)
-                stops.callback(os.kill, pid, signal.SIGCONT)
+            stop_servers(self.demo, stops)
             os.write(self.file, DATA)
             if closes:
                 os.close(self.file)
@@ -214,6 +237,69 @@ def given_up(demo):
         check(re.search(r'mount-lost .* lost="\d00000 bytes', cluster.read_text(mount.log)), "the log says what is lost")
 
 
+def without_servers():
+    """Keepers stay, and their next daemons find no server for longer than io_timeout. The scene has servers of its own."""
+    demo = Cluster(nodes=1, copies=1, size="1G")
+    with contextlib.ExitStack() as stack:
+        closed, busy, quitting = every = [stack.enter_context(Mount(demo, name, "io_timeout=1")) for name in ("closed", "busy", "quitting")]
+        for mount in every:
+            mount.starve()
+            mount.kill_with_unsent(closes=mount is not busy)
+            os.kill(mount.keeper, signal.SIGTERM)
+        for mount in every:
+            mount.await_log("keeper-unsent")
+        with contextlib.ExitStack() as stops:
+            stop_servers(demo, stops)
+            for mount in every:
+                mount.feed()
+            quitting.await_log("fuse-resume")
+            os.kill(quitting.keeper, signal.SIGQUIT)
+            wait_for(lambda: cluster.error_of(lambda: os.fsync(busy.file)) == errno.ENOTCONN, 20, "an open file to fail for good")
+            quitting.await_end()
+        for mount in (closed, busy):
+            mount.await_end()
+            mount.has_arrived()
+            check("mount-lost" not in cluster.read_text(mount.log), f"{mount.name}: the log tells of a loss")
+        check(re.search(r'mount-lost .* lost="\d00000 bytes', cluster.read_text(quitting.log)), "the log says what SIGQUIT loses")
+
+
+def only_time(demo):
+    """Servers have the bytes of a write, and lack its time."""
+    with Mount(demo, "time", "hard") as mount:
+        mount.starve()
+        os.write(mount.file, DATA)
+        os.utime(mount.file, (1, 1))
+        os.pwrite(mount.file, DATA, 0)
+        os.fdatasync(mount.file)
+        os.kill(cluster.child(mount.keeper), signal.SIGKILL)
+        os.kill(mount.keeper, signal.SIGTERM)
+        wait_for(lambda: "keeper-unsent" in cluster.read_text(mount.log) or start_ticks(mount.keeper) is None, 20, "the keeper to stay or to end", step=0.1)
+        mount.feed()
+        mount.await_end()
+        check(os.stat(f"{demo.mnt}/time-file").st_mtime > 1, "the time of modification is lost")
+
+
+def queues(demo, home):
+    """The keeper cannot answer with the option fuse_uring. So calls fail at once, and it stays. Root's also copes with a notifier that is stuck."""
+    with uring_offered() as offered:
+        if not offered:
+            return note("fuse_uring: skipped")
+        mount = Mount(demo, "user-queues" if home else "queues", "fuse_uring,io_timeout=1", home=home)
+    with mount, contextlib.ExitStack() as stack:
+        if "fuse_uring: on" not in run(CLAUDEFS, "mount", "--show", mount.path):
+            return note("fuse_uring: skipped, the mount cannot have it")
+        if not home:
+            stack.enter_context(forks.stopped(cluster.child(cluster.child(mount.keeper))))
+        mount.starve()
+        mount.kill_with_unsent()
+        wait_for(lambda: cluster.error_of(lambda: os.fsync(mount.file)) == errno.ENOTCONN, END, "an open file to fail for good")
+        mount.await_log("keeper-unsent")
+        check(mounts(mount.path), "programs can write into the directory below")
+        mount.feed()
+        mount.await_end()
+        mount.has_arrived()
+
+
 def start_hangs(demo):
     """The next daemon opens a FIFO that nobody writes."""
     fifo = f"{demo.scratch}/fifo"
@@ -280,14 +366,29 @@ def forced(demo):
                 umount.kill()
 
 
+def home_of_user(demo):
+    """Root may enter his mounts. None: he cannot mount."""
+    if not os.path.exists("/etc/fuse.conf"):
+        return None
+    with open(f"{demo.scratch}/fuse.conf", "w") as settings:
+        settings.write("user_allow_other\n")
+    run("mount", "--bind", settings.name, "/etc/fuse.conf")
+    return home_of_nobody(demo)
+
+
 def test():
     demo = Cluster(size="1G")
-    scenes = [(refused,), (locked_again,), (held,), (given_up,), (start_hangs,), (starts_slowly,), (scarce,), (forced,),
+    home = home_of_user(demo)
+    scenes = [(refused,), (locked_again,), (held,), (given_up,), (start_hangs,), (starts_slowly,), (scarce,), (forced,), (only_time,), (queues, None),
               (ended, "unmounted", end_by_umount),
               (ended, "terminated", lambda mount: os.kill(mount.keeper, signal.SIGTERM))]
+    if home:
+        scenes += [(queues, home)]
     with contextlib.ExitStack() as stack:
         for scene, *arguments in scenes:
             stack.enter_context(forks.meanwhile(scene, demo, *arguments))
+        without_servers()
 
 
+cluster.own_mount_table()
 cluster.main(test)

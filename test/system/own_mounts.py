@@ -1,7 +1,8 @@
 # SPDX-License-Identifier: MIT
-"""What a test may change after cluster.own_mount_table(): /sbin, /etc and /dev/fuse."""
+"""What a test may change after cluster.own_mount_table(): /sbin, /etc and /dev/fuse. And a parameter of FUSE."""
 import contextlib
 import errno
+import fcntl
 import os
 import socket
 import struct
@@ -12,6 +13,7 @@ import cluster
 from cluster import CLAUDEFS, run
 
 NOBODY = ["setpriv", "--reuid", "65534", "--regid", "65534", "--clear-groups"]
+URING = "/sys/module/fuse/parameters/enable_uring"
 
 
 def mounts(path):
@@ -61,6 +63,24 @@ def home_of_nobody(demo):
         cluster.note("users cannot run claudefs or open /dev/fuse here: not tried")
         return None
     return home
+
+
+@contextlib.contextmanager
+def uring_offered():
+    """True if the kernel offers it to new mounts, until the block ends."""
+    try:
+        knob = os.open(URING, os.O_RDWR)
+    except OSError:
+        yield False
+        return
+    fcntl.flock(knob, fcntl.LOCK_EX)  # against other tests
+    before = os.pread(knob, 1, 0)
+    try:
+        os.pwrite(knob, b"Y", 0)
+        yield True
+    finally:
+        os.pwrite(knob, before, 0)
+        os.close(knob)
 
 
 def answer_with(device, text):

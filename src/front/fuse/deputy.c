@@ -63,6 +63,7 @@ struct fuse_deputy {
         uint8_t request[FUSE_READ_BUFFER];
         struct kept_run runs[KEPT_RUNS];
         struct kept_batch batch;
+        struct kept_mtime mtimes[KEPT_MTIMES];
     };
 };
 
@@ -327,5 +328,9 @@ struct kept_unsent fuse_deputy_unsent(struct fuse_deputy *deputy)
         else
             unsent.any = true;
     }
+    if (load(deputy, AT(client.mtimes), deputy->mtimes, sizeof deputy->mtimes))
+        kept_unsent_add_times(&unsent, deputy->mtimes);
+    else
+        unsent.any = true;
     return unsent;
 }

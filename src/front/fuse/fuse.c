@@ -728,8 +728,8 @@ static may_yield void front_resume(struct fuse_front *front)
     front->features = keep->memory->features;
     front->direct_maps = keep->memory->direct_maps;
     front->expires = keep->memory->expires;
-    if (fuse_features_use(&front->features, FUSE_FEATURE_QUEUES)) {
-        fuse_queues_lost(front);
+    if (fuse_device_has_ended(keep->devices[0])) {
+        fuse_keep_resume_ended(front);
         return;
     }
     for (uint32_t i = 0; i < keep->device_count; i++)
@@ -766,6 +766,8 @@ int fuse_front_run(struct client *client, const struct fuse_options *options)
     }
     if (front->result < 0)
         (void)!fuse_front_unmount(options->mountpoint, fuse_keep_device(options->keep));
+    if (options->sends_all)
+        fuse_keep_await_sent(front);
     front_drain(front);
     log_info("fuse-end", "mountpoint=%s next=%s", options->mountpoint,
              front->leaves ? "another daemon" : "none");

@@ -90,6 +90,7 @@ struct fuse_options {
     bool idmap;
     bool inode32;         /* show inode numbers of 32 bits */
     bool stays;           /* it does not go to the core of a program (env/follow.h) */
+    bool sends_all;       /* after the unmount it waits until servers have all, however long */
     uint32_t switched;    /* features that the user wants otherwise than they are by default */
     uint32_t channels;    /* device descriptors served; 0: one */
     uint64_t share_bytes; /* for pages that programs read (share.c); 0: nothing is shared */
@@ -116,5 +117,8 @@ must_check int fuse_device_open(uint32_t device, const char *mountpoint, char re
  * uses it any more (lazily). It may have moved from mountpoint. Does not wait. For signal handlers
  * on the reactor. 0 or -errno; -EINVAL: it is not mounted; -EBUSY: another one lies on top. */
 must_check int fuse_front_unmount(const char *mountpoint, uint32_t device);
+/* Have the kernel fail all calls of that mount, for good. It stays in its place. Nothing happens
+ * unless the caller is root. */
+void fuse_front_abort(const char *mountpoint, uint32_t device);
 
 #endif

@@ -175,6 +175,10 @@ bool fuse_keep_is_kept(const struct fuse_keep *keep);
 
 /* Go on where an earlier daemon has stopped. Its devices are served already. */
 may_yield void fuse_keep_resume(struct fuse_front *front);
+/* The same if the mount has ended. Only what is left for servers counts. */
+may_yield void fuse_keep_resume_ended(struct fuse_front *front);
+/* Until servers have all that the memory has for them, or another daemon is to go on. */
+may_yield void fuse_keep_await_sent(struct fuse_front *front);
 /* Was the earlier daemon done with the request? Then it is answered here. */
 may_yield bool fuse_keep_done(struct fuse_request *request);
 /* The request has had its answer. Close what was opened for it in vain (M11). */

@@ -12,6 +12,8 @@
 #include "front/fuse/patience.h"
 #include "front/fuse/silence.h"
 
+#define SENT_LOOK_NS (100 * NS_PER_MS)
+
 /* ---- files ------------------------------------------------------------------------------- */
 
 /* The handle table as it was. Returns how many files are open. */
@@ -116,6 +118,32 @@ void fuse_keep_resume(struct fuse_front *front)
     log_info("fuse-resume", "mountpoint=%s daemon=%llu files=%u requests=%u",
              front->options.mountpoint, (unsigned long long)keep->memory->client.life, files,
              requests);
+}
+
+/* ---- a mount that has ended ------------------------------------------------------------------ */
+
+/* As Linux says it: nobody waits for an answer (M10), and it has no inode. */
+static int64_t ended_writev(struct fuse_device *device, const struct iovec *parts, int count)
+{
+    return -ENOENT;
+}
+
+/* The keeper's descriptors may be no devices any more (U8 in cmd/keeper.c). */
+void fuse_keep_resume_ended(struct fuse_front *front)
+{
+    struct fuse_device *ended = mem_zalloc(sizeof *ended); /* lives as long as the process */
+    ended->writev = ended->notify = ended_writev;
+    for (uint32_t channel = 0; channel < FUSE_CHANNELS; channel++)
+        front->devices[channel] = ended;
+    fuse_keep_resume(front);
+    front->ended = true;
+    fuse_keep_tell(front->options.keep, -1);
+}
+
+void fuse_keep_await_sent(struct fuse_front *front)
+{
+    while (!front->leaves && kept_has_unsent(client_kept(front->client)))
+        (void)waitq_wait(&front->idle, env_now_ns() + SENT_LOOK_NS);
 }
 
 /* ---- requests that may have been answered (M4, M8, M10) -------------------------------------- */

@@ -353,3 +353,15 @@ int fuse_front_unmount(const char *mountpoint, uint32_t device)
     close(fd);
     return result;
 }
+
+/* A forced unmount aborts first. Then it fails, because our descriptor keeps the mount busy. */
+void fuse_front_abort(const char *mountpoint, uint32_t device)
+{
+    char place[PATH_MAX];
+    const int fd = fuse_device_open(device, mountpoint, place);
+    if (fd < 0)
+        return;
+    snprintf(place, sizeof place, "/proc/self/fd/%d", fd);
+    (void)umount2(place, MNT_FORCE);
+    close(fd);
+}

@@ -21,8 +21,8 @@
  * Crash cases. The mount does not outlive its daemon. While the ring of a dead process is taken
  * down, the kernel fails new requests with ECANCELED (fuse_uring_send_in_task), although the keeper
  * holds the device. Such a request may be a page that is written back, or the RELEASE that ends a
- * lock. And the kernel never goes back to the descriptor. So the next daemon only sends what the
- * last one had acknowledged. Then it ends, the keeper ends, and programs get ENOTCONN.
+ * lock. And the kernel never goes back to the descriptor. So the keeper closes the device, and
+ * programs get ENOTCONN. The next daemon only sends what the last one had acknowledged.
  *
  * Limits. One thread serves all queues (law 4). WAITING_MAX programs on a core wait for locks; more
  * get ENOLCK. Linux sends no INTERRUPT for a signal that came before we had the request. An entry
@@ -242,21 +242,4 @@ int fuse_queues_start(struct fuse_front *front)
     }
     fuse_channel_start(front, &queues->device);
     return 0;
-}
-
-static int64_t lost_writev(struct fuse_device *device, const struct iovec *parts, int count)
-{
-    return -ENODEV;
-}
-
-void fuse_queues_lost(struct fuse_front *front)
-{
-    struct fuse_device *lost = mem_zalloc(sizeof *lost);
-    log_error("fuse-uring", "mountpoint=%s why=\"its process has died\" effect=\"the mount ends\"",
-              front->options.mountpoint);
-    lost->writev = lost->notify = lost_writev;
-    for (uint32_t channel = 0; channel < FUSE_CHANNELS; channel++)
-        front->devices[channel] = lost;
-    fuse_keep_resume(front);
-    front->ended = true;
 }

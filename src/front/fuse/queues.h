@@ -11,7 +11,5 @@ struct fuse_front;
 /* INIT has agreed on queues: give the kernel their entries, and serve them as a further channel.
  * 0, or -errno: the kernel would send no request any more. That has been logged. */
 may_yield must_check int fuse_queues_start(struct fuse_front *front);
-/* An earlier daemon had queues. Take over what it has left for the servers, and end the front. */
-may_yield void fuse_queues_lost(struct fuse_front *front);
 
 #endif
