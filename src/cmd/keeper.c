@@ -375,18 +375,18 @@ static void pause_ms(struct keeper *keeper, uint64_t ms)
 
 /* By force: what a daemon has read is answered with an error then. The mount may have moved, and
  * another one may lie on it. */
-static int end_mount(const struct keeper *keeper)
+static int end_mount(const struct keeper *keeper, enum mount_end how)
 {
     char place[PATH_MAX];
     if (is_unmounted(keeper))
         return 0;
     if (!keeper->ready)
-        return mount_end(keeper->serve->path, MOUNT_END_FORCE);
+        return mount_end(keeper->serve->path, how);
     const int fd = fuse_device_open(keeper->fds.device_number, keeper->serve->path, place);
     if (fd < 0)
         return fd == -EINVAL ? 0 : fd;
     close(fd);
-    return mount_end(place, MOUNT_END_FORCE);
+    return mount_end(place, how);
 }
 
 /* Empty: there is nothing. */
@@ -401,7 +401,7 @@ static void unsent_print(const struct keeper *keeper, char text[MOUNT_UNSENT_TEX
 static int give_up(const struct keeper *keeper, const char *why)
 {
     char unsent[MOUNT_UNSENT_TEXT] = "";
-    const int result = end_mount(keeper);
+    const int result = end_mount(keeper, MOUNT_END_FORCE);
     if (keeper->ready)
         unsent_print(keeper, unsent);
     if (unsent[0])
@@ -660,5 +660,7 @@ int keeper_run(const struct mount_serve *serve, uint64_t patience_ms)
         exit_code =
             pid > 0 ? judge(&keeper, &life) : fail_to_start(&keeper, no_process_text(error), 0);
     }
+    if (keeper.ready && keeper.is_to_end && geteuid() != 0) /* he needs a process to unmount */
+        (void)end_mount(&keeper, MOUNT_END_LAST); /* the log has told of the earlier tries */
     return exit_code;
 }

@@ -256,9 +256,11 @@ enum mount_state mount_look(const char *path)
 
 static int run_fusermount(const char *path, enum mount_end how)
 {
-    const char *const argv[] = {"fusermount3", "-q", how == MOUNT_END_FORCE ? "-uz" : "-u", path,
+    const char *const argv[] = {"fusermount3", "-q", how == MOUNT_END_ORDERLY ? "-u" : "-uz", path,
                                 NULL};
     int result = process_run(argv);
+    if (result == -EAGAIN && how == MOUNT_END_LAST)
+        return process_become(argv);
     return result <= 0 ? result : result == 127 ? -EPERM : -EBUSY;
 }
 
@@ -271,10 +273,10 @@ int mount_end(const char *path, enum mount_end how)
         return -EBUSY;
     if (geteuid() != 0)
         return run_fusermount(path, how);
-    int flags = UMOUNT_NOFOLLOW | (how == MOUNT_END_FORCE ? MNT_FORCE : 0);
+    int flags = UMOUNT_NOFOLLOW | (how == MOUNT_END_ORDERLY ? 0 : MNT_FORCE);
     if (umount2(path, flags) == 0)
         return 0;
-    if (how == MOUNT_END_FORCE && umount2(path, MNT_DETACH | UMOUNT_NOFOLLOW) == 0)
+    if (how != MOUNT_END_ORDERLY && umount2(path, MNT_DETACH | UMOUNT_NOFOLLOW) == 0)
         return 0;
     return -errno;
 }

@@ -52,6 +52,8 @@ enum mount_state mount_look(const char *path);
 enum mount_end {
     MOUNT_END_ORDERLY, /* -EBUSY while files are open there */
     MOUNT_END_FORCE,   /* whatever is under way there fails */
+    /* The same as the last act of a process. If it may start no helper, it becomes that. */
+    MOUNT_END_LAST,
 };
 /* 0, -EINVAL or -ENOENT (nothing is mounted there), -EPERM; -EBUSY, also while another file system
  * is mounted over it. */

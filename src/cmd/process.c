@@ -156,13 +156,19 @@ void process_keep_name(const char *name)
         (void)prctl(PR_SET_NAME, name);
 }
 
+int process_become(const char *const *argv)
+{
+    execvp(argv[0], (union words){.ours = argv}.theirs);
+    return -errno;
+}
+
 int process_run(const char *const *argv)
 {
     int status;
     fflush(NULL);
     int pid = fork();
     if (pid == 0) {
-        execvp(argv[0], (union words){.ours = argv}.theirs);
+        (void)process_become(argv); /* it returns only if it has failed */
         _exit(127);
     }
     if (pid < 0 || waitpid(pid, &status, 0) < 0)

@@ -45,6 +45,8 @@ must_check int process_spawn(const struct process_spawn *spawn);
 /* Run a program of PATH to its end. Its exit code (127: it cannot be run), or -errno. */
 must_check int process_run(const char *const *argv);
 
+/* execvp(3). Returns -errno if the program cannot be run. */
+int process_become(const char *const *argv);
 /* fexecve(3), also of a script. Returns -errno if the program cannot be run. */
 int process_exec_fd(int fd, const char *const *argv);
 

@@ -300,6 +300,23 @@ def queues(demo, home):
         mount.has_arrived()
 
 
+def no_process(demo, home):
+    """A user may start no process, and so no fusermount3. SIGTERM unmounts all the same, with a daemon and without one."""
+    with Mount(demo, "served", "rw", home=home) as served, Mount(demo, "unserved", "rw", home=home) as unserved:
+        for mount in (served, unserved):
+            os.close(mount.file)
+            daemon = cluster.child(mount.keeper)
+            for pid in (mount.keeper, daemon):
+                prlimit(pid, resource.RLIMIT_NPROC, (1, 1))
+            if mount is unserved:
+                os.kill(daemon, signal.SIGKILL)
+            os.kill(mount.keeper, signal.SIGTERM)
+        for mount in (served, unserved):
+            mount.await_end()
+            check(not mounts(mount.path), f"{mount.name}: a dead mount is left")
+            check("install fuse3" not in cluster.read_text(mount.log), f"{mount.name}: the log blames fuse3")
+
+
 def start_hangs(demo):
     """The next daemon opens a FIFO that nobody writes."""
     fifo = f"{demo.scratch}/fifo"
@@ -383,7 +400,7 @@ def test():
               (ended, "unmounted", end_by_umount),
               (ended, "terminated", lambda mount: os.kill(mount.keeper, signal.SIGTERM))]
     if home:
-        scenes += [(queues, home)]
+        scenes += [(queues, home), (no_process, home)]
     with contextlib.ExitStack() as stack:
         for scene, *arguments in scenes:
             stack.enter_context(forks.meanwhile(scene, demo, *arguments))

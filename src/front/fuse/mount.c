@@ -102,9 +102,9 @@ static int run_helper(char *const arguments[], char *const environment[], pid_t 
 {
     int error = posix_spawnp(ret_pid, HELPER, NULL, NULL, arguments, environment);
     if (error)
-        log_error("fuse-mount",
-                  "helper=" HELPER " error=%s hint=\"install fuse3, or mount as root\"",
-                  error_name(-error));
+        log_error("fuse-mount", "helper=" HELPER " error=%s hint=\"%s\"", error_name(-error),
+                  error == EAGAIN || error == ENOMEM ? "end some of this user's processes"
+                                                     : "install fuse3, or mount as root");
     return -error;
 }
 
