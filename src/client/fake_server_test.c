@@ -314,6 +314,7 @@ static int set_size(const struct question *q, struct wire_attr *attr)
     uint32_t flags = q->type == RPC_GROW ? q->req->flags : 0;
     fake.writer_flags = flags & META_WRITER ? flags : fake.writer_flags;
     fake.syncs_announced += (flags & META_SYNC_FOLLOWS) != 0;
+    fake.unsures += (flags & META_UNSURE) != 0;
     if (flags & META_WRITER)
         attr->flags |= ATTR_WRITER;
     if (flags & META_WRITER_ENDS)

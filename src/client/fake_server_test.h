@@ -62,6 +62,7 @@ struct fake {
     uint32_t pinners[2];                /* PINNER requests that each server has got */
     uint32_t writer_flags;              /* of the last request for a write lease */
     uint32_t syncs_announced;           /* by a GROW */
+    uint32_t unsures;                   /* GROWs that tell of a write without an answer */
     uint32_t wrong_crcs;                /* of OBJ_WRITE */
     uint32_t flip_reads;                /* so many OBJ_READ replies get a flipped bit */
     uint32_t suspects;                  /* reported by the client */

@@ -215,6 +215,21 @@ void client_work_let(struct client_inode *inode)
     client_inode_put(inode);
 }
 
+/* Nobody knows how far its writes have come, so they count as such without an answer. The primary
+ * then cuts before the file gets a gap (meta/stray.c). */
+void client_work_failed(struct client *client, const struct kept_work *kept)
+{
+    for (const struct kept_call *call = kept->calls; call < kept->calls + kept->count; call++) {
+        if (call->state == KEPT_NONE || !is_of_objects(call))
+            continue;
+        struct client_inode *inode = client_inode_take(client, call->req.obj.file.ino);
+        const uint64_t before = inode->object_changes++;
+        client_inode_failed(inode, before, -EIO);
+        client_inode_put(inode);
+        return;
+    }
+}
+
 void kept_wait_turn(struct client_inode *inode)
 {
     const struct client_work *work = work_now();

@@ -230,6 +230,8 @@ void client_work_reserve(struct client *client, struct kept_work *kept);
  * given back until client_work_let. Call it before the first yield of a client's life. */
 struct client_inode *client_work_hold(struct client *client, const struct kept_work *kept);
 void client_work_let(struct client_inode *inode); /* NULL is fine */
+/* The request has failed, and an earlier process may not have tidied up after its writes. */
+void client_work_failed(struct client *client, const struct kept_work *kept);
 void kept_work_clear(struct kept_work *kept);
 
 /* An open file, as its server knows it. */

@@ -181,7 +181,8 @@ may_yield void fuse_keep_resume_ended(struct fuse_front *front);
 may_yield void fuse_keep_await_sent(struct fuse_front *front);
 /* Was the earlier daemon done with the request? Then it is answered here. */
 may_yield bool fuse_keep_done(struct fuse_request *request);
-/* The request has had its answer. Close what was opened for it in vain (M11). */
+/* The request has had its answer. Close what was opened for it in vain (M11), and tell of bytes
+ * that an earlier daemon may have left behind the end of a file. */
 may_yield void fuse_keep_end(struct fuse_request *request);
 
 #endif

@@ -303,8 +303,8 @@ static void open_has_failed(void **state)
     }
 }
 
-/* Returns at the moment of the answer. */
-static void interrupt_program(void)
+/* Returns the answer, at its moment. */
+static int interrupt_program(void)
 {
     struct program *signal = &kernel.programs[1];
     const struct fuse_interrupt_in in = {.unique = program->unique};
@@ -312,7 +312,7 @@ static void interrupt_program(void)
     signal->over = false;
     sim_run_for(fake.sim, SOON_NS);
     signal->over = true;
-    assert_int_equal(await(), -EINTR);
+    return await();
 }
 
 /* The server has the file open, and its answers get lost. */
@@ -323,7 +323,7 @@ static void open_is_interrupted(void **state)
     fake.faults[RPC_OPEN] =
         (struct fake_fault){.count = UINT32_MAX, .error = -ERR_BUSY, .after = true};
     assert_false(call(FUSE_OPEN, PART(open), NONE, SOON_NS));
-    interrupt_program();
+    assert_int_equal(interrupt_program(), -EINTR);
     kill_daemon();
     end_with_one_open();
 }
@@ -340,7 +340,7 @@ static void handle_is_not_wanted(void **state)
         fake.faults[RPC_GETATTR] = (struct fake_fault){.count = UINT32_MAX, .error = -ERR_BUSY};
         kill_daemon();
         kernel.deaf = false;
-        interrupt_program();
+        assert_int_equal(interrupt_program(), -EINTR);
         if (dies)
             kill_daemon();
         end_with_one_open();
@@ -359,6 +359,43 @@ static void open_stays(void **state)
     kill_daemon();
     assert_int_equal(result_of(FUSE_RELEASE, PART(release), NONE), 0);
     end_with_one_open();
+}
+
+/* ---- requests that have failed --------------------------------------------------------------- */
+
+/* A process of which /proc says that a signal asks for its end. */
+static pid_t start_ending(void)
+{
+    const pid_t child = fork();
+    if (child == 0) {
+        prctl(PR_SET_PDEATHSIG, SIGKILL);
+        _exit(raise(SIGSTOP));
+    }
+    assert_int_equal(waitpid(child, NULL, WUNTRACED), child);
+    kill(child, SIGTERM);
+    return child;
+}
+
+/* The bytes are behind the end, and the program is gone. The daemon dies before it has cut them. */
+static void write_is_interrupted(void **state)
+{
+    static const uint8_t line[100] = {1};
+    const pid_t child = start_ending();
+    const struct fuse_write_in in = {
+        .fh = start_with_file(2), .offset = LONG_BYTES, .size = sizeof line};
+    kernel.thread = (uint32_t)child;
+    fake.faults[RPC_GROW] = (struct fake_fault){.count = UINT32_MAX, .error = -ERR_BUSY};
+    assert_false(call(FUSE_WRITE, PART(in), PART(line), SOON_NS));
+    assert_int_equal(interrupt_program(), -EIO);
+    kill(child, SIGKILL);
+    assert_int_equal(waitpid(child, NULL, 0), child);
+    kill_daemon();
+    memset(fake.faults, 0, sizeof fake.faults);
+    sim_run_for(fake.sim, 3 * NS_PER_S);
+    assert_true(fake.data[program->ino][LONG_BYTES] == 1 &&
+                fake.inodes[program->ino].size == LONG_BYTES);
+    assert_int_equal(fake.unsures, 1);
+    world_end();
 }
 
 /* ---- idle memory ----------------------------------------------------------------------------- */
@@ -586,6 +623,7 @@ int main(void)
         cmocka_unit_test(open_is_interrupted),
         cmocka_unit_test(handle_is_not_wanted),
         cmocka_unit_test(open_stays),
+        cmocka_unit_test(write_is_interrupted),
         cmocka_unit_test(idle_runs),
         cmocka_unit_test(time_counts_on),
         cmocka_unit_test(time_counts_for_follower),

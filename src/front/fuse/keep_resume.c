@@ -223,6 +223,8 @@ void fuse_keep_end(struct fuse_request *request)
     uint64_t fh;
     if (!failed && !request->again)
         return;
+    if (failed && request->again)
+        client_work_failed(front->client, fuse_keep_work(request->buf));
     if (failed && request->again && opened_by(request, &fh))
         (void)client_release(fuse_handle_remove(&front->handles, fh));
     const uint32_t count = client_work_strays(front->client, fuse_keep_work(request->buf), strays);
