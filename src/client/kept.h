@@ -247,6 +247,8 @@ struct client_opened {
 void client_file_opened(const struct client_file *file, struct client_opened *ret_opened);
 /* The file that an earlier process had open. It is registered again soon. */
 struct client_file *client_file_restore(struct client *client, const struct client_opened *opened);
+/* The owner has closed the file. client_files_restored gives his locks back, as client_unlock. */
+void client_owner_closed(struct client *client, uint64_t ino, uint64_t owner);
 /* All files that are still open are restored. Locks of others are given back. */
 void client_files_restored(struct client *client);
 /* The adapter has dropped all pages of an inode that it had since an earlier process. */

@@ -407,6 +407,13 @@ bool client_has_locks(const struct client_file *file, uint64_t owner)
     return locker_find(file->client, file->inode->ino, owner, false) != NULL;
 }
 
+void client_owner_closed(struct client *client, uint64_t ino, uint64_t owner)
+{
+    const struct client_locker *locker = locker_find(client, ino, owner, false);
+    if (locker)
+        locker->row->ending = 1;
+}
+
 void client_files_restored(struct client *client)
 {
     struct htable *lockers = &client->locks.lockers;

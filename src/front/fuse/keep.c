@@ -52,7 +52,7 @@
  * says ENOENT then, because nobody waits for it.
  *
  * A request may be what makes daemons crash. If it was under way in KEEP_CRASHES_MAX crashes, it is
- * answered with EIO, and the mount lives on.
+ * answered with EIO, and the mount lives on. A close ends its file and its locks even so.
  *
  * A buffer is free when it has no references, and its row says FREE. It keeps its pages for one to
  * two minutes then (base/stock.c). So do the runs of written bytes.

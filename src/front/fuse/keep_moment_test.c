@@ -398,6 +398,41 @@ static void write_is_interrupted(void **state)
     world_end();
 }
 
+/* A close waits for the attributes of its file, while daemons crash for another reason. */
+static void crash_with_close(uint32_t opcode, struct part in)
+{
+    fake.faults[RPC_GETATTR] = fake.faults[RPC_OPEN] =
+        (struct fake_fault){.count = UINT32_MAX, .error = -ERR_BUSY};
+    kill_daemon();
+    assert_false(call(opcode, in, NONE, SOON_NS));
+    crashed = true;
+    for (uint32_t i = 0; i < KEEP_CRASHES_MAX; i++) {
+        kill_daemon();
+        sim_run_for(fake.sim, SOON_NS);
+    }
+    crashed = false;
+    assert_true(program->over && kernel.error == -EIO);
+    memset(fake.faults, 0, sizeof fake.faults);
+    sim_run_for(fake.sim, 3 * NS_PER_S);
+}
+
+static void closes_outlive_crashes(void **state)
+{
+    const uint64_t fh = start_with_file(1);
+    const struct fuse_flush_in flush = {.fh = fh, .lock_owner = 1};
+    const struct fuse_release_in release = {.fh = fh};
+    for (uint64_t owner = 1; owner <= 2; owner++) {
+        const struct fuse_lk_in lock = {.fh = fh, .owner = owner, .lk = {owner, owner, F_RDLCK, 1}};
+        assert_int_equal(result_of(FUSE_SETLK, PART(lock), NONE), 0);
+    }
+    sim_run_for(fake.sim, 2 * NS_PER_S);
+    crash_with_close(FUSE_FLUSH, PART(flush));
+    assert_true(fake.locks[1].count == 0 && fake.locks[2].count == 1 && fake.opens == 1);
+    crash_with_close(FUSE_RELEASE, PART(release));
+    assert_true(fake.locks[2].count == 0 && fake.opens == 0);
+    world_end();
+}
+
 /* ---- idle memory ----------------------------------------------------------------------------- */
 
 static bool has_page(void *memory)
@@ -624,6 +659,7 @@ int main(void)
         cmocka_unit_test(handle_is_not_wanted),
         cmocka_unit_test(open_stays),
         cmocka_unit_test(write_is_interrupted),
+        cmocka_unit_test(closes_outlive_crashes),
         cmocka_unit_test(idle_runs),
         cmocka_unit_test(time_counts_on),
         cmocka_unit_test(time_counts_for_follower),

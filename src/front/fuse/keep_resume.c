@@ -78,6 +78,45 @@ static void closed_tell(struct fuse_front *front)
 
 /* ---- requests ---------------------------------------------------------------------------- */
 
+/* The request will not be served. If it is a close, the kernel does not send it again. So leave the
+ * memory as a daemon would that dies just after the close has begun. */
+static void close_unserved(struct fuse_front *front, const struct buf *buf)
+{
+    struct fuse_keep *keep = front->options.keep;
+    struct {
+        struct fuse_in_header head;
+        struct fuse_flush_in in; /* a RELEASE begins with the handle, too */
+    } request;
+    memcpy(&request, buf->data, sizeof request);
+    const uint32_t number = (uint32_t)request.in.fh;
+    if (request.head.len < sizeof request || number >= keep->memory->files_top)
+        return;
+    const struct keep_file *file = &keep->memory->files[number];
+    if (!file->is_open || file->generation != request.in.fh >> 32)
+        return;
+    if (fuse_is_release(request.head.opcode))
+        fuse_keep_close(keep, number);
+    else if (request.head.opcode == FUSE_FLUSH)
+        client_owner_closed(front->client, file->opened.ino, request.in.lock_owner);
+}
+
+/* Call it before the files are restored. */
+static void crash_count(struct fuse_front *front)
+{
+    struct fuse_keep *keep = front->options.keep;
+    for (uint32_t number = 0; number < KEEP_REQUESTS; number++) {
+        struct keep_request *row = &keep->memory->requests[number];
+        if (keep->bufs[number].refs == 0)
+            continue;
+        row->crashes += keep->crashed;
+        if (row->crashes < KEEP_CRASHES_MAX)
+            continue;
+        log_error("fuse-crash", "request=%u effect=\"it is answered with EIO\"", number);
+        if (row->answer == 0) /* else its program may have taken new locks (M8) */
+            close_unserved(front, &keep->bufs[number]);
+    }
+}
+
 /* Begin those in that state. Returns how many. changing: those that may have changed something;
  * others may wait for them. */
 static may_yield uint32_t requests_begin(struct fuse_front *front, enum keep_state state,
@@ -90,9 +129,6 @@ static may_yield uint32_t requests_begin(struct fuse_front *front, enum keep_sta
         if (buf->refs == 0 || keep->memory->requests[number].state != state ||
             (keep->memory->works[number].count > 0) != changing || PLANT(FUSE_UNANSWERED_FORGOTTEN))
             continue;
-        keep->memory->requests[number].crashes += keep->crashed;
-        if (keep->memory->requests[number].crashes >= KEEP_CRASHES_MAX)
-            log_error("fuse-crash", "request=%u effect=\"it is answered with EIO\"", number);
         fuse_request_again(front, buf);
         count++;
     }
@@ -103,6 +139,7 @@ void fuse_keep_resume(struct fuse_front *front)
 {
     struct fuse_keep *keep = front->options.keep;
     fuse_silence_resume(front);
+    crash_count(front);
     uint32_t files = files_restore(front);
     fiber_spawn("fuse-pages", pages_fiber, front);
     closed_tell(front);
