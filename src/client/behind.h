@@ -36,6 +36,7 @@ struct behind_room {
     uint64_t order;
     uint64_t asked_ns;   /* when we asked how much the servers have left; 0: never */
     uint64_t free_bytes; /* what they said */
+    uint32_t loss_next;  /* no earlier one of client_kept.losses is free */
     bool asking;
     bool scarce; /* too little: each write has to hear whether there is room for it */
 };
@@ -71,6 +72,7 @@ struct client_behind {
     bool unheard;                /* no fsync has told of a loss */
     int error;                   /* the last loss, */
     uint32_t errors;             /* and how many there were */
+    struct kept_loss *loss;      /* its row for the next process; or NULL */
     struct waitq kick;           /* of that fiber */
     struct waitq done;
 };
@@ -129,11 +131,17 @@ void behind_run_free(struct behind_run *run);
 /* A write that was acknowledged is lost. Each open file of the inode says this error, and so does
  * its next fsync. */
 void loss_note(struct client_inode *inode, int error);
+/* The same for a change whose inode is not known here. Only syncfs tells of that. */
+void loss_count(struct client *client);
+/* The inode is freed. Nobody will tell of its loss. */
+void loss_forget(struct client_inode *inode);
+/* -EIO for a syncfs if there were losses since client_unsynced.told had this value; else 0. */
+int loss_tell_all(struct client *client, uint64_t told);
 /* The error of a loss for a write, once; or 0. client_file_error still has it afterwards. */
 int loss_tell_write(struct client_file *file);
 /* The same for an fsync, by whichever file, unless another fsync has told it. */
 int loss_tell_unheard(struct client_inode *inode);
-/* All files of an earlier process are restored: give them the losses that it has not told of. */
+/* All files of an earlier process are restored: take over the losses that it has not told of. */
 void losses_restore(struct client *client);
 
 #endif

@@ -55,6 +55,7 @@ void client_inode_free(struct client_inode *inode)
 {
     assert(inode->refs == 0 && !inode->mtime_lazy.ns);
     client_linger_end(inode);
+    loss_forget(inode);
     list_remove(&inode->changed_link);
     list_remove(&inode->lazy_link);
     htable_remove(&inode->client->inodes, &inode->node);

@@ -599,6 +599,8 @@ void kept_inherit(struct client_kept *kept)
         kept->mtimes[i].at_ns = 0;
     /* The programs that made these changes are gone. A stranger's fsync must not fail for them. */
     memset(kept->dirty, 0, sizeof kept->dirty);
+    memset(kept->losses, 0, kept->losses_top * sizeof kept->losses[0]);
+    kept->loss_unsynced = 0;
     kept->steps.told_count = 0; /* another kernel, and perhaps another clock */
 }
 

@@ -149,13 +149,14 @@ struct kept_steps {
     struct kept_told told[KEPT_TOLD]; /* a ring */
 };
 
-/* A lost write of which an open file has not told yet (loss.c). */
+/* A lost write that is still to be told (loss.c). */
 struct kept_loss {
     uint64_t ino; /* written last; 0: none */
     int32_t error;
-    uint32_t zero;
+    uint16_t untold;  /* by a file that is open for writing */
+    uint16_t unheard; /* by any fsync */
 };
-enum { KEPT_LOSSES = 1024 };
+enum { KEPT_LOSSES = 1 << 17 }; /* half of them may be of closed files (dirty.c) */
 
 /* The last answers to what df asks for (op_lookup.c). */
 struct kept_df {
@@ -173,9 +174,11 @@ struct client_kept {
     uint64_t life;      /* how many processes have had it, this one included */
     uint32_t dirty_top; /* the greatest group that was ever dirty */
     uint32_t mtime_any;
-    uint32_t lockers_top; /* no row beyond was ever used */
-    uint32_t volume;      /* that the key sees, */
-    uint64_t holder;      /* and map_rights_holder of its rights */
+    uint32_t lockers_top;   /* no row beyond was ever used */
+    uint32_t losses_top;    /* the same */
+    uint32_t loss_unsynced; /* no syncfs has told of the last loss */
+    uint32_t volume;        /* that the key sees, */
+    uint64_t holder;        /* and map_rights_holder of its rights */
     struct kept_df df;
     struct kept_mtime mtimes[KEPT_MTIMES];       /* by hash of the inode */
     struct kept_dirty dirty[MAP_GROUPS_MAX + 1]; /* by group */

@@ -12,6 +12,7 @@
 
 #include "client/client_internal.h"
 #include "client/client_test_util.h"
+#include "client/client_volume.h"
 #include "client/file_lock.h"
 #include "client/kept_calls.h"
 #include "client/step_test.h"
@@ -307,6 +308,51 @@ static void loss_body(void)
     CHECK(fsync_in_next(&opened) == 0);
 }
 
+static struct client *next_without_files(void)
+{
+    struct client *client = next_client();
+    client_files_restored(client);
+    return client;
+}
+
+static int sync_in_next(uint64_t ino)
+{
+    struct client_file *file = NULL;
+    CHECK(client_open(next_without_files(), &fake_cred, ino, &file) == 0);
+    const int result = client_fsync(file);
+    CHECK(client_release(file) == 0);
+    return result;
+}
+
+/* The loss comes before the close, and after it. Processes come and go. One fsync tells, and one
+ * syncfs. Many other files have lost writes, too. */
+static void closed_loss_body(void)
+{
+    for (uint32_t is_late = 0; is_late < 2; is_late++) {
+        struct client *client = next_without_files();
+        struct client_file *file = create(client, is_late ? "late" : "early");
+        struct client_inode *inode = client_inode_get(file->inode);
+        const uint64_t ino = inode->ino;
+        for (uint64_t other = 1000; other < 3000; other++) {
+            struct client_inode *crowd = client_inode_take(client, other);
+            loss_note(crowd, -EIO);
+            client_inode_put(crowd);
+        }
+        if (!is_late)
+            loss_note(inode, -ENOSPC);
+        CHECK(client_release(file) == 0);
+        if (is_late)
+            loss_note(inode, -ENOSPC);
+        client_inode_put(inode);
+        (void)next_without_files();
+        fiber_sleep(3 * NS_PER_S);
+        CHECK(sync_in_next(ino) == -ENOSPC);
+        CHECK(sync_in_next(ino) == 0);
+        CHECK(client_sync_all(next_without_files()) == -EIO);
+        CHECK(client_sync_all(next_without_files()) == 0);
+    }
+}
+
 /* Processes die when their fsync has its result, and has not answered. Then one does answer. */
 static void check_told(const struct client_opened *opened, int error)
 {
@@ -491,6 +537,11 @@ static void loss(void **state)
     run(loss_body);
 }
 
+static void closed_loss(void **state)
+{
+    run(closed_loss_body);
+}
+
 static void told_write(void **state)
 {
     run(told_write_body);
@@ -516,6 +567,7 @@ int main(void)
         cmocka_unit_test(other_try),
         cmocka_unit_test(latch),
         cmocka_unit_test(loss),
+        cmocka_unit_test(closed_loss),
         cmocka_unit_test(told_write),
         cmocka_unit_test(told_step),
     };

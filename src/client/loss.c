@@ -5,8 +5,8 @@
  * open has to hear of that, even if our process dies first.
  *
  * Way. The inode counts its losses, and each open file those that it has told of. A row of the kept
- * memory names the inode until its writers have told. The next process counts one loss for it.
- * Until the request that tells has its answer, the error is in that request's record.
+ * memory names the inode until its writers and an fsync have told. The next process counts one loss
+ * for it. Until the request that tells has its answer, the error is in that request's record.
  *
  * A write tells, but only fsync and close count as having told. The write may be a later part of a
  * large one. Linux and the library then drop its error, and return a short count.
@@ -15,65 +15,129 @@
  * and syncs in another one. The writer may have closed the file before, and a close at exit or exec
  * tells nobody. A closed inode stays for that, as a lost one (dirty.c).
  *
- * Limits. The next process does not hear of a loss in three cases. All KEPT_LOSSES rows were taken.
- * Nobody had the file open for writing. Or its writers have closed it, and no fsync has told.
- * Of other losses it tells all files of the inode. That includes those that had told already, and
+ * Limits. The next process does not hear of a loss if all KEPT_LOSSES rows were taken. If a writer
+ * had not told, it tells all files of the inode. That includes those that had told already, and
  * those that were opened after the loss. */
 #include "client/client_internal.h"
 
 #include "base/plant.h"
 
-/* ino 0: a free row. NULL: there is none. */
-static struct kept_loss *row_of(const struct client *client, uint64_t ino)
+/* ---- rows ------------------------------------------------------------------------------------ */
+
+/* A free one, or NULL. */
+static struct kept_loss *row_take(struct client *client)
 {
     struct client_kept *kept = client->options.kept;
-    for (uint32_t i = 0; kept && i < KEPT_LOSSES; i++) {
-        if (kept->losses[i].ino == ino)
-            return &kept->losses[i];
-    }
-    return NULL;
+    uint32_t *next = &client->behind_room.loss_next;
+    while (kept && *next < KEPT_LOSSES && kept->losses[*next].ino != 0)
+        ++*next;
+    if (!kept || *next == KEPT_LOSSES)
+        return NULL;
+    kept->losses_top = MAX(kept->losses_top, *next + 1);
+    return &kept->losses[*next];
 }
 
-void loss_note(struct client_inode *inode, int error)
+static void row_free(struct client *client, struct kept_loss *row)
 {
-    const struct client *client = inode->client;
-    inode->behind.error = error;
-    inode->behind.errors++;
-    inode->behind.unheard = true;
-    inode->client->unsynced.losses++;
-    if (inode->writing_files == 0 && !client->restores_files)
-        return;
-    struct kept_loss *row = row_of(client, inode->ino);
-    row = row ? row : row_of(client, 0);
-    if (!row)
-        return;
-    row->error = error;
-    __atomic_store_n(&row->ino, inode->ino, __ATOMIC_RELEASE);
+    uint32_t *next = &client->behind_room.loss_next;
+    *next = MIN(*next, (uint32_t)(row - client->options.kept->losses));
+    __atomic_store_n(&row->ino, 0, __ATOMIC_RELEASE);
 }
 
-void losses_restore(struct client *client)
+void loss_forget(struct client_inode *inode)
 {
-    struct client_kept *kept = client->options.kept;
-    client->restores_files = false;
-    for (uint32_t i = 0; kept && i < KEPT_LOSSES; i++) {
-        struct kept_loss *row = &kept->losses[i];
-        struct client_inode *inode = row->ino ? client_inode_find(client, row->ino) : NULL;
-        if (inode && inode->writing_files > 0)
-            loss_note(inode, row->error);
-        else if (row->ino)
-            row->ino = 0;
-    }
+    if (inode->behind.loss)
+        row_free(inode->client, inode->behind.loss);
+    inode->behind.loss = NULL;
 }
 
 static bool has_untold(const struct client_inode *inode)
 {
     const struct client_file *file;
+    if (inode->writing_files == 0)
+        return false;
     list_for_each (file, &inode->client->files, link) {
         if (file->inode == inode && !file->closing && (file->access & META_WRITES) &&
             file->errors_heard != inode->behind.errors)
             return true;
     }
     return false;
+}
+
+/* Have the inode's row say who has yet to tell. */
+static void row_update(struct client_inode *inode)
+{
+    struct client_behind *behind = &inode->behind;
+    const bool untold = inode->client->restores_files || has_untold(inode);
+    if (!untold && !behind->unheard) {
+        loss_forget(inode);
+        return;
+    }
+    behind->loss = behind->loss ? behind->loss : row_take(inode->client);
+    if (!behind->loss)
+        return;
+    behind->loss->error = behind->error;
+    behind->loss->untold = untold;
+    behind->loss->unheard = behind->unheard;
+    __atomic_store_n(&behind->loss->ino, inode->ino, __ATOMIC_RELEASE);
+}
+
+static void row_restore(struct client *client, struct kept_loss *row)
+{
+    struct client_inode *inode = client_inode_take(client, row->ino);
+    struct client_behind *behind = &inode->behind;
+    if (behind->loss && behind->loss != row) {
+        row_free(client, row); /* this process has had a loss, too, and that row says more */
+    } else {
+        behind->loss = row;
+        behind->error = row->error;
+        behind->errors += row->untold && inode->writing_files > 0;
+        behind->unheard = row->unheard;
+        row_update(inode);
+    }
+    client_inode_put(inode);
+}
+
+void losses_restore(struct client *client)
+{
+    struct client_kept *kept = client->options.kept;
+    client->restores_files = false;
+    if (!kept)
+        return;
+    client->unsynced.losses += kept->loss_unsynced;
+    for (uint32_t i = 0; i < kept->losses_top; i++) {
+        if (kept->losses[i].ino != 0)
+            row_restore(client, &kept->losses[i]);
+    }
+}
+
+/* ---- noting and telling ---------------------------------------------------------------------- */
+
+void loss_count(struct client *client)
+{
+    client->unsynced.losses++;
+    if (client->options.kept)
+        client->options.kept->loss_unsynced = 1;
+}
+
+void loss_note(struct client_inode *inode, int error)
+{
+    inode->behind.error = error;
+    inode->behind.errors++;
+    inode->behind.unheard = true;
+    loss_count(inode->client);
+    row_update(inode);
+}
+
+int loss_tell_all(struct client *client, uint64_t told)
+{
+    client->unsynced.told = client->unsynced.losses;
+    if (client->unsynced.losses == told)
+        return kept_error(0);
+    kept_note_error(0, -EIO); /* P7 in kept.c */
+    if (client->options.kept)
+        client->options.kept->loss_unsynced = 0;
+    return -EIO;
 }
 
 static int tell(const struct client_inode *inode, uint32_t *heard)
@@ -97,20 +161,20 @@ int loss_tell_unheard(struct client_inode *inode)
         return 0;
     inode->behind.unheard = false;
     kept_note_error(inode->ino, inode->behind.error); /* P7 in kept.c */
+    row_update(inode);
     return inode->behind.error;
 }
 
 int client_file_error(struct client_file *file)
 {
-    const struct client_inode *inode = file->inode;
+    struct client_inode *inode = file->inode;
     const bool is_news = file->errors_heard != inode->behind.errors;
     const int error = tell(inode, &file->errors_heard);
     if (!is_news)
         return error;
     file->writes_heard = file->errors_heard;
-    struct kept_loss *row = row_of(file->client, inode->ino);
-    if (row && !has_untold(inode))
-        row->ino = 0;
+    if (inode->behind.loss)
+        row_update(inode);
     return error;
 }
 

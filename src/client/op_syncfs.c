@@ -60,6 +60,5 @@ int client_sync_all(struct client *client)
         result = client_dirty_flush(client);
     if (result < 0 || client_patience_over(0)) /* a loss is for the next call then */
         return result < 0 ? result : -EIO;
-    client->unsynced.told = client->unsynced.losses;
-    return client->unsynced.losses > told ? -EIO : 0;
+    return loss_tell_all(client, told);
 }

@@ -44,7 +44,7 @@ static void forget(struct client *client, uint64_t ino)
     if (inode)
         loss_note(inode, -EIO);
     else
-        client->unsynced.losses++;
+        loss_count(client);
 }
 
 /* The image has counted a change of the file that has not happened. */
