@@ -711,6 +711,7 @@ static void server_main(void *arg)
     for (uint32_t type = RPC_LOCK; type <= RPC_PROTECT; type++)
         rpc_register(rpc, (enum rpc_type)type, serve_meta, arg);
     rpc_register(rpc, RPC_PROJECT, serve_meta, arg);
+    rpc_register(rpc, RPC_BATCH, serve_meta, arg); /* only for questions whether one has happened */
     for (uint32_t type = RPC_OBJ_READ; type <= RPC_OBJ_ALLOCATE; type++)
         rpc_register(rpc, (enum rpc_type)type, serve_object, arg);
     struct net_addr addr;

@@ -390,6 +390,50 @@ static void told_step_body(void)
     check_told(&opened, -EIO);
 }
 
+/* A step has happened, and its process has died before it noted that. It may have had the answer.
+ * Returns the next process. */
+static struct client *next_with_step(enum kept_state state)
+{
+    struct kept_batch *batch = &session->steps.batches[0];
+    const struct wire_step step = {
+        .type = RPC_MKDIR, .req = {.body.fixed_bytes = sizeof step.req, .ino = CFS_ROOT_INO}};
+    const uint64_t number = ++session->steps.count;
+    batch->group = FAKE_META_GROUP;
+    batch->sent = 0;
+    batch->flying = batch->used = sizeof step;
+    batch->first = batch->last = number;
+    batch->call = (struct kept_call){
+        .state = state,
+        .type = RPC_BATCH,
+        .group = FAKE_META_GROUP,
+        .cold_starts = fake.groups[FAKE_META_GROUP - 1].cold_starts,
+        .req.meta = {.ino = CFS_ROOT_INO, .slot = 1, .slot_seq = number},
+        .rep.end = {.seq = ++fake.log_seq, .epoch = 1},
+    };
+    memcpy(batch->bytes, &step, sizeof step);
+    session->steps.groups[FAKE_META_GROUP] = CFS_ROOT_INO;
+    fake.slots[1].seq = number;
+    fake.slots[1].status = 0;
+    return next_without_files();
+}
+
+/* The group loses its memory before it has flushed the step. One fsync tells. */
+static void lost_step_body(void)
+{
+    (void)next_client();
+    for (uint32_t i = 0; i < 4; i++) {
+        const bool loses = i & 1;
+        memset(session->dirty, 0, sizeof session->dirty); /* else the last loss is told again */
+        struct client *client = next_with_step(i & 2 ? KEPT_SENT : KEPT_ANSWERED);
+        fiber_sleep(10 * NS_PER_MS);
+        CHECK(!kept_has_unsent(session) && fake.applied[RPC_BATCH] == 0);
+        fake.groups[FAKE_META_GROUP - 1].cold_starts += loses;
+        fake_set_primary(FAKE_META_GROUP, 1);
+        CHECK(client_sync_inode(client, CFS_ROOT_INO) == (loses ? -EIO : 0));
+        CHECK(client_sync_inode(client, CFS_ROOT_INO) == 0);
+    }
+}
+
 /* A write that needs no new size leaves a modification time to be sent. */
 static void mtime_body(void)
 {
@@ -552,6 +596,11 @@ static void told_step(void **state)
     run(told_step_body);
 }
 
+static void lost_step(void **state)
+{
+    run(lost_step_body);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -570,6 +619,7 @@ int main(void)
         cmocka_unit_test(closed_loss),
         cmocka_unit_test(told_write),
         cmocka_unit_test(told_step),
+        cmocka_unit_test(lost_step),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
