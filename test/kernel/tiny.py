@@ -23,7 +23,7 @@ OPCODES = {1: "LOOKUP", 2: "FORGET", 3: "GETATTR", 4: "SETATTR", 9: "MKDIR", 10:
            15: "READ", 16: "WRITE", 18: "RELEASE", 22: "GETXATTR", 25: "FLUSH", 26: "INIT", 32: "SETLK", 35: "CREATE", 42: "BATCH_FORGET", 43: "FALLOCATE", 45: "RENAME2",
            47: "COPY_FILE_RANGE", 50: "SYNCFS"}
 ASYNC_READ, BIG_WRITES, AUTO_INVAL_DATA, POSIX_ACL, HANDLE_KILLPRIV_V2 = 1 << 0, 1 << 5, 1 << 12, 1 << 20, 1 << 28
-POSIX_LOCKS = 1 << 1
+POSIX_LOCKS, INIT_EXT, OVER_IO_URING = 1 << 1, 1 << 30, 1 << 41
 DIRECT_IO, KEEP_CACHE = 1, 2
 INVAL_INODE, INVAL_ENTRY, STORE = 2, 3, 4
 MNT_DETACH = 2
@@ -69,7 +69,8 @@ class Tiny:
             return self.errors[request.name]
         if request.name == "INIT":
             flags = ASYNC_READ | BIG_WRITES | AUTO_INVAL_DATA | HANDLE_KILLPRIV_V2 | self.init_flags
-            return struct.pack("4I2H2I", 7, 34, 0, flags, 16, 12, 1 << 16, 1).ljust(64, b"\0")  # no reading ahead
+            low, high = flags & 0xffffffff | (INIT_EXT if flags >> 32 else 0), flags >> 32
+            return struct.pack("4I2H2I2HI", 7, 34, 0, low, 16, 12, 1 << 16, 1, 0, 0, high).ljust(64, b"\0")  # no reading ahead
         if request.name == "LOOKUP":
             node = self.directories.get(request.body.rstrip(b"\0").decode(), FILE)
             return struct.pack("4Q2I", node, 0, self.name_s, self.attr_s, 0, 0) + self.attributes(node)

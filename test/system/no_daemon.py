@@ -5,6 +5,7 @@ import contextlib
 import ctypes
 import errno
 import fcntl
+import mmap
 import multiprocessing
 import os
 import re
@@ -64,6 +65,14 @@ class Mount:
 
     def open(self, name):
         return os.open(f"{self.path}/{self.name}-{name}", os.O_CREAT | os.O_RDWR)
+
+    def stored(self):
+        """A mapping of a further file, with a store that Linux has yet to write back."""
+        file = self.open("mapped")
+        os.ftruncate(file, 6)
+        memory = mmap.mmap(file, 6)
+        memory[:] = b"stored"
+        return memory
 
     def starve(self):
         """The next daemons lack memory."""
@@ -130,6 +139,7 @@ def refused(demo):
             lock((there if name == "awaited" else here)[name], fcntl.LOCK_EX)
         forks.await_sleep(waiter := forks.start(lambda: fails(fcntl.flock, here["awaited"], fcntl.LOCK_EX)))
         await_read(mount)
+        memory = mount.stored()
         mount.starve()
         mount.kill_with_unsent()
         calls = [pool.submit(fails, os.fchmod, mount.file, 0o600) for _ in range(30)]  # Linux has them wait for each other
@@ -139,6 +149,7 @@ def refused(demo):
         check(not late, f"{len(late)} calls wait for longer than io_timeout")
         note(f"{len([call.result() for call in calls])} calls failed {time.monotonic() - mount.killed:.2f} s after the kill, with io_timeout={IO_TIMEOUT}")
         forks.end(waiter, "a call that the last daemon has read")
+        fails(memory.flush)
         fails(os.close, here["closed"])
         fails(os.close, os.dup(here["flushed"]))
         mount.feed()
@@ -204,6 +215,19 @@ def held(demo):
         check(os.pread(large, 2 * MIB, 0) == 10 * DATA and os.fstat(other).st_size == 0, "the keeper has held the write, and dropped the truncation")
         os.fsync(mount.file)
         mount.has_arrived()
+
+
+def writeback(demo):
+    """Before io_timeout, so does a writeback."""
+    with Mount(demo, "back", "rw") as mount:
+        memory = mount.stored()
+        mount.starve()
+        mount.kill_with_unsent()
+        forks.await_sleep(syncing := forks.start(memory.flush))
+        await_read(mount)
+        mount.feed()
+        forks.end(syncing, "msync")
+        check(cluster.read(f"{demo.mnt}/back-mapped") == b"stored", "the keeper has held the writeback")
 
 
 def end_by_umount(mount):
@@ -396,7 +420,7 @@ def home_of_user(demo):
 def test():
     demo = Cluster(size="1G")
     home = home_of_user(demo)
-    scenes = [(refused,), (locked_again,), (held,), (given_up,), (start_hangs,), (starts_slowly,), (scarce,), (forced,), (only_time,), (queues, None),
+    scenes = [(refused,), (locked_again,), (held,), (writeback,), (given_up,), (start_hangs,), (starts_slowly,), (scarce,), (forced,), (only_time,), (queues, None),
               (ended, "unmounted", end_by_umount),
               (ended, "terminated", lambda mount: os.kill(mount.keeper, signal.SIGTERM))]
     if home:
