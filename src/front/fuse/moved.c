@@ -173,8 +173,19 @@ static void forget_own_looked(const struct fuse_request *request)
         row->ino = 0;
 }
 
+/* A rename looks its names up under the lock, and keeps that unless it gets ESTALE. */
+static void note_lookup(const struct fuse_request *request, const struct client_place *place,
+                        int result)
+{
+    struct fuse_try *try = try_place(request);
+    if (is_trying(request, LOCKED_NS) &&
+        (try->from == hash_name(place) || try->to == hash_name(place)))
+        try->has_lock = result != -ERR_CROSSED;
+}
+
 void fuse_note_absent(struct fuse_request *request, const struct client_place *place)
 {
+    note_lookup(request, place, -ENOENT);
     if (is_trying(request, LOCKED_NS))
         try_place(request)->source = 0;
     forget_own_looked(request);
@@ -317,12 +328,13 @@ static may_yield int check_rename(struct fuse_request *request, const struct fus
     return -ERR_CROSSED;
 }
 
-/* The second try checks its right to the directory before it takes the lock again. */
+/* The second try checks its right to the directory before it takes the lock again, and also
+ * afterwards. */
 static may_yield void await_between_tries(const struct fuse_request *request)
 {
     struct fuse_try *try = try_place(request);
     if (request->head.opcode == FUSE_GETATTR && request->head.pid != 0 &&
-        is_trying(request, CHANGING_NS) && try->notice)
+        is_trying(request, CHANGING_NS) && try->notice && !try->has_lock)
         (void)is_forgotten(request->front, try, TRY_NS); /* else check_again waits once more */
 }
 
@@ -348,6 +360,7 @@ int fuse_check_moved(struct fuse_request *request, const struct client_place *pl
         result = check_again(request, place);
     else if (same)
         result = check_rename(request, &before, place, attr->ino);
+    note_lookup(request, place, result);
     row->pid = request->head.pid; /* not before: the next daemon may need the old name */
     fuse_looked_set(row, place, attr->ino);
     return result;

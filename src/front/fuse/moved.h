@@ -21,6 +21,7 @@ struct fuse_try {
     uint64_t source; /* RENAME_NOREPLACE: hash of the old place, until the new one is looked up */
     bool hidden;     /* the second name was said to be absent */
     bool forgotten;  /* the notice has landed */
+    bool has_lock;   /* of the directory, so the notice cannot land */
     uint64_t dir;    /* the kernel was to move this directory, */
     uint32_t move;   /* as this one of its moves, */
     bool failed;     /* and the thread has not been seen to use it */
