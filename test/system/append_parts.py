@@ -15,7 +15,7 @@ import time
 
 import cluster
 from cluster import Cluster, check, note, put, read, run, wait_for
-from forks import end, start, stopped
+from forks import await_sleep, end, start, stopped
 
 STALL_S = 0.5  # a busy machine may hide the fault, but cannot fail the test
 AIO_CALLS = {"x86_64": (206, 209, 208), "aarch64": (0, 2, 4)}[platform.machine()]  # io_setup, io_submit, io_getevents
@@ -155,11 +155,66 @@ def idle_appender(paths):
     check(max(times) < 4, "a stat does not wait for a part that never comes")
 
 
+def daemon_of(demo, name):
+    return cluster.child(int(read(f"{demo.base}/{name}.pid").split()[0]))
+
+
+def open_shared_log(path):
+    """As a shell's >> does. Linux has the directory locked while it looks the name up."""
+    return os.open(path, os.O_WRONLY | os.O_APPEND | os.O_CREAT)
+
+
+def meeting(daemons, calls):
+    """The calls begin while the daemons are stopped. Returns how long they take after that."""
+    pids = []
+    with contextlib.ExitStack() as stack:
+        for daemon in daemons:
+            stack.enter_context(stopped(daemon))
+        for call in calls:
+            pids.append(start(call))
+            await_sleep(pids[-1])
+    began = time.monotonic()
+    for pid in pids:
+        end(pid, "a call")
+    return time.monotonic() - began
+
+
+def replaced_log(tops, daemon):
+    """J4. The rename has the log's lock, and waits for the other mount's directory. That mount has locked it, and looks the log up."""
+    def seconds(count):
+        os.mkdir(f"{tops[0]}/replaced{count}")
+        ours, theirs = (f"{top}/replaced{count}" for top in tops)
+        fd = open_shared_log(f"{ours}/log")
+        os.link(f"{ours}/log", f"{ours}/link")
+        put(f"{ours}/new", b"")
+        for name in "log", "new", "new":
+            os.stat(f"{theirs}/{name}")
+        os.write(fd, bytes(1000))
+        os.stat(f"{ours}/log")
+        took = meeting([daemon], [lambda: os.rename(f"{ours}/new", f"{ours}/log"), lambda: os.unlink(f"{theirs}/link")])
+        os.close(fd)
+        return took
+    check(any(seconds(count) < 0.8 for count in range(5)), "a rename and another mount's lookup wait until a lease has ended")
+
+
+def crossed_logs(tops, daemons):
+    """J5. Each of two mounts without handles appends to a file in the root, and opens the other one's."""
+    fds = [open_shared_log(f"{top}/crossed{place}") for place, top in enumerate(tops)]
+    for fd, top in zip(fds, tops):
+        os.write(fd, bytes(1000))
+        os.stat(top)
+    took = meeting(daemons, [lambda: open_shared_log(f"{tops[0]}/crossed1"), lambda: open_shared_log(f"{tops[1]}/crossed0")])
+    check(took < 4, f"two opens wait for each other for {took:.1f} s")
+    for fd in fds:
+        os.close(fd)
+
+
 @contextlib.contextmanager
-def mount_without_handles(demo):
-    place = f"{demo.base}/plain"
+def mount_without_handles(demo, name):
+    place = f"{demo.base}/{name}"
     os.mkdir(place)
-    run("setpriv", "--bounding-set", "-dac_read_search", cluster.CLAUDEFS, "mount", demo.status()["nodes"][0]["addr"], place, env=demo.env)
+    run("setpriv", "--bounding-set", "-dac_read_search", cluster.CLAUDEFS, "mount", demo.status()["nodes"][0]["addr"], place,
+        "--pid-file", f"{place}.pid", env=demo.env)
     try:
         yield place
     finally:
@@ -181,8 +236,13 @@ def test():
     demo = Cluster(nodes=1, copies=1)
     with demo.second_mount() as other, demo.second_mount(name="slow") as slow_top, contextlib.ExitStack() as stack:
         put(f"{demo.mnt}/source", b"a")
-        slow = f"{slow_top}/source", cluster.child(int(read(f"{demo.base}/slow.pid").split()[0]))
-        for top in [demo.mnt] + ([stack.enter_context(mount_without_handles(demo))] if os.geteuid() == 0 else []):
+        slow = f"{slow_top}/source", daemon_of(demo, "slow")
+        replaced_log([demo.mnt, other], daemon_of(demo, "other"))
+        names = ["plain", "plain2"] if os.geteuid() == 0 else []
+        plain = [stack.enter_context(mount_without_handles(demo, name)) for name in names]
+        if plain:
+            crossed_logs(plain, [daemon_of(demo, name) for name in names])
+        for top in [demo.mnt] + plain[:1]:
             paths = [f"{top}/log", f"{other}/log"]
             records(paths)
             busy_appender(paths)

@@ -20,9 +20,17 @@
  *     file from other mounts.
  * J3. If no visit is possible, only parts of more than half a request count as cut. A recall then
  *     waits until no such part has come for GAP_NS, or for UNVISITED_NS in all.
+ * J4. A rename, a link or an unlink has the lock of its files, so their appends have ended. A visit
+ *     would wait for that call, the call for another mount's directory, and the program that has
+ *     locked that directory for the recall.
+ * J5. A recall also gives its visit up if that waits for the lock of the root for long. It then
+ *     waits as in J3. An open in the root may have that lock, and wait for another mount whose
+ *     visit is stuck in the same way.
  *
- * Limits. Another mount may write into a call that stands still for 5 s, or after J3. So it may if
- * the mount's process is replaced during a call whose file was not opened with O_APPEND. */
+ * Limits. Another mount may write into a call that stands still for 5 s, or after J3 or J5. So it
+ * may if the mount's process is replaced during a call whose file was not opened with O_APPEND.
+ * J4 goes by the last LOOKUP of the name. That is the wrong file if another mount has replaced the
+ * name, and a second thread has found that out just before the request. */
 #include "front/fuse/append.h"
 
 #include <fcntl.h>
@@ -73,10 +81,16 @@ enum fuse_append fuse_append_of(const struct fuse_request *request, struct clien
                                               : FUSE_APPEND_ENDS;
 }
 
-void fuse_append_await(struct fuse_front *front, uint64_t ino)
+void fuse_append_passed(const struct fuse_request *request, const struct client_place *place)
 {
-    front->unvisited_ns = env_now_ns() + UNVISITED_NS; /* J3 */
-    const uint64_t end_ns = front->unvisited_ns;
+    client_append_ended(request->front->client, fuse_ino_at(request->front, place));
+}
+
+void fuse_append_await(struct fuse_front *front, uint64_t ino, bool has_path)
+{
+    const uint64_t end_ns = env_now_ns() + UNVISITED_NS;
+    if (!has_path)
+        front->unvisited_ns = end_ns; /* J3 */
     for (uint64_t part_ns; (part_ns = client_append_part_ns(front->client, ino)) != 0 &&
                            env_now_ns() < MIN(part_ns + GAP_NS, end_ns);)
         fiber_sleep(NS_PER_MS);

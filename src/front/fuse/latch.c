@@ -29,7 +29,8 @@
 #include "front/fuse/fuse_internal.h"
 #include "front/fuse/visit.h"
 
-#define LOOK_NS  (20 * NS_PER_MS) /* then we look whether the latch has gone in another way */
+#define LOOK_NS  (20 * NS_PER_MS)  /* then we look whether the latch has gone in another way */
+#define ROOT_NS  (200 * NS_PER_MS) /* J5 in append.c */
 #define ENDED_NS (5 * NS_PER_S)
 
 static struct fuse_latch *row_of(struct fuse_front *front, uint64_t ino)
@@ -88,15 +89,19 @@ void fuse_latch_await(const struct fuse_request *request)
 /* The client ends the wait for a call that stands still. */
 static may_yield void visit_until_appended(struct fuse_front *front, uint64_t ino)
 {
+    const uint64_t root_ns = env_now_ns() + ROOT_NS;
     struct fuse_visit *visit;
     int result = -ERR_TIMED_OUT;
     while (result == -ERR_TIMED_OUT) {
         if (client_append_part_ns(front->client, ino) == 0)
             return;
         result = fuse_visit_lock(front, ino, env_now_ns() + LOOK_NS, &visit);
+        if (result == -ERR_TIMED_OUT && env_now_ns() >= root_ns &&
+            fuse_visit_needs_root(front, ino, env_now_ns() + ROOT_NS))
+            break;
     }
-    if (result == -EOPNOTSUPP)
-        fuse_append_await(front, ino);
+    if (result < 0)
+        fuse_append_await(front, ino, result == -ERR_TIMED_OUT);
     client_append_ended(front->client, ino);
     if (result == 0)
         fuse_visit_unlock(visit);

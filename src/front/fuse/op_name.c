@@ -180,9 +180,10 @@ int fuse_op_unlink(struct fuse_request *request)
     int result = take_place(request, &place);
     if (result < 0)
         return result;
+    const struct client_place here = {request->node, place.name};
+    fuse_append_passed(request, &here);
     fuse_change_begins(request, &place, NULL);
-    const uint64_t losing =
-        fuse_losing_begins(request, &(struct client_place){request->node, place.name});
+    const uint64_t losing = fuse_losing_begins(request, &here);
     result = remove_name(request, &place, false);
     fuse_losing_ends(request, losing, result);
     return reply_removed(request, &place, result);
@@ -228,7 +229,9 @@ static may_yield int rename_to(struct fuse_request *request, uint64_t target, ui
         result = fuse_take_name(request, &to.name);
     if (result < 0)
         return result;
-    const struct client_place there = {node, to.name};
+    const struct client_place here = {request->node, from.name}, there = {node, to.name};
+    fuse_append_passed(request, &here);
+    fuse_append_passed(request, &there);
     const struct fuse_victims victims = fuse_victims_at(request, &there);
     fuse_change_begins(request, &from, &to);
     if (!(flags & META_RENAME_EXCHANGE))
@@ -256,8 +259,7 @@ static may_yield int rename_to(struct fuse_request *request, uint64_t target, ui
     if (*noted != request->head.unique) { /* else an earlier daemon has done this */
         if (!(flags & META_RENAME_EXCHANGE))
             fuse_victims_die(request->front, &victims);
-        fuse_note_moved(request->front, &(struct client_place){request->node, from.name}, &there,
-                        flags & META_RENAME_EXCHANGE);
+        fuse_note_moved(request->front, &here, &there, flags & META_RENAME_EXCHANGE);
     }
     *noted = request->head.unique;
     fuse_sure_name_leads(request->front, &from, 0);
@@ -302,6 +304,8 @@ int fuse_op_link(struct fuse_request *request)
     int result = fuse_take(request, &in, sizeof in);
     if (result == 0)
         result = take_place(request, &place);
+    if (result == 0)
+        fuse_latch_passed(request, in.oldnodeid);
     if (result == 0 && !fuse_owner_may_link(request, in.oldnodeid))
         result = -EPERM;
     if (result == 0)

@@ -66,6 +66,7 @@ struct fuse_visit {
     uint32_t users; /* requests that want the lock, or use it */
     bool locks;     /* else it only looks the file up */
     bool may_cut;   /* the look may bring a smaller size */
+    bool is_near;   /* it needs the lock of the root no more */
     bool arrived;   /* its last request has come */
     bool withheld;  /* the look came, but the size was one that it may not bring */
     bool ended;
@@ -177,16 +178,23 @@ static may_yield void await(struct fuse_visit *visit, const bool *done, uint64_t
 }
 
 /* V2 */
-static struct fuse_visit *join(struct fuse_front *front, uint64_t ino)
+static struct fuse_visit *waiter_of(struct fuse_front *front, uint64_t ino)
 {
     struct fuse_visit *visit;
     list_for_each (visit, &front->visits, link) {
-        if (visit->ino == ino && visit->locks && !visit->arrived) {
-            visit->refs++;
+        if (visit->ino == ino && visit->locks && !visit->arrived)
             return visit;
-        }
     }
-    return visit_new(front, ino, true);
+    return NULL;
+}
+
+static struct fuse_visit *join(struct fuse_front *front, uint64_t ino)
+{
+    struct fuse_visit *visit = waiter_of(front, ino);
+    if (!visit)
+        return visit_new(front, ino, true);
+    visit->refs++;
+    return visit;
 }
 
 int fuse_visit_lock(struct fuse_front *front, uint64_t ino, uint64_t deadline_ns,
@@ -272,6 +280,20 @@ int fuse_visit_handle(struct fuse_front *front, uint64_t ino, uint64_t deadline_
     visit->locks = false;
     visit->by_handle = true;
     return await_look(visit, deadline_ns);
+}
+
+/* A visit by a handle makes no request before it has the lock. So a look tells if handles work. */
+bool fuse_visit_needs_root(struct fuse_front *front, uint64_t ino, uint64_t deadline_ns)
+{
+    struct fuse_visit *visit = waiter_of(front, ino);
+    if (!visit || visit->is_near)
+        return false;
+    visit->refs++;
+    const int result = fuse_visit_handle(front, ino, deadline_ns);
+    visit->is_near |= result == 0 || result == -EAGAIN;
+    const bool needs = result == -EOPNOTSUPP && !visit->is_near && !visit->arrived;
+    put(visit);
+    return needs;
 }
 
 int fuse_visit_dir(struct fuse_front *front, uint64_t node, uint64_t deadline_ns)
@@ -482,6 +504,7 @@ int fuse_visit_lookup(struct fuse_request *request, struct fuse_visit *visit)
     const bool tells = result == 0 && !visit->locks && visit->users > 0 &&
                        !fuse_tail_grows(request->front, &attr) && /* T1 in tail.c */
                        (visit->may_cut || !fuse_tail_shrinks(request->front, &attr)); /* T6 */
+    visit->is_near |= result == 0;
     visit->arrived = visit->arrived || tells;
     visit->withheld = result == 0 && !tells;
     put(visit);

@@ -17,6 +17,9 @@ struct fuse_visit;
  * -EOPNOTSUPP: the notifier does not get to the file. */
 may_yield must_check int fuse_visit_lock(struct fuse_front *front, uint64_t ino,
                                          uint64_t deadline_ns, struct fuse_visit **ret_visit);
+/* After -ERR_TIMED_OUT: has that visit yet to find the file by its name in the root (V5)? False
+ * also if that is not known at the deadline. */
+may_yield bool fuse_visit_needs_root(struct fuse_front *front, uint64_t ino, uint64_t deadline_ns);
 /* The visit that has the lock now, for one more user. NULL: none has. */
 struct fuse_visit *fuse_visit_share(struct fuse_front *front, uint64_t ino);
 may_yield void fuse_visit_unlock(struct fuse_visit *visit);
