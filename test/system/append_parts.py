@@ -15,7 +15,7 @@ import time
 
 import cluster
 from cluster import Cluster, check, note, put, read, run, wait_for
-from forks import await_sleep, end, start, stopped
+from forks import await_sleep, end, start, state, stopped
 
 STALL_S = 0.5  # a busy machine may hide the fault, but cannot fail the test
 AIO_CALLS = {"x86_64": (206, 209, 208), "aarch64": (0, 2, 4)}[platform.machine()]  # io_setup, io_submit, io_getevents
@@ -135,6 +135,39 @@ def replace_daemon(demo, pid, blow):
     wait_for(lambda: not cluster.start_ticks(old), 20, "the end of the daemon", step=0.001)
 
 
+def killed_mount(demo, other, slow):
+    """All processes of a mount are killed while a visit waits for an append. The visiting thread cannot end before that call."""
+    slow_path, slow_pid = slow
+
+    def append_slowly():
+        source = os.open(slow_path, os.O_RDONLY)
+        os.posix_fadvise(source, 0, 0, os.POSIX_FADV_DONTNEED)
+        record = [buffer_of(b"a", 2 << 20), mmap.mmap(source, 1, access=mmap.ACCESS_COPY)]
+        fd = open_log(f"{top}/doomed")
+        os.kill(os.getpid(), signal.SIGSTOP)
+        cluster.outcome(os.writev, fd, record)
+
+    def visit_waits():
+        return any(state(thread) == "D" for thread in os.listdir(f"/proc/{notifier}/task"))
+
+    with demo.second_mount(name="doomed") as top:
+        put(f"{top}/doomed", b"")
+        daemon = daemon_of(demo, "doomed")
+        notifier, appender = cluster.child(daemon), start(append_slowly)
+        os.waitpid(appender, os.WUNTRACED)
+        with stopped(slow_pid):
+            os.kill(appender, signal.SIGCONT)
+            wait_for(lambda: os.stat(f"{top}/doomed").st_size > 0, 20, "the first part", step=0.001)
+            asker = start(lambda: os.stat(f"{other}/doomed"))
+            wait_for(lambda: visit_waits() or state(asker) == "Z", 20, "the visit", step=0.001)
+            for pid in demo.keeper_pid("doomed"), daemon, notifier:
+                with contextlib.suppress(ProcessLookupError):
+                    os.kill(pid, signal.SIGKILL)
+        wait_for(lambda: state(appender) == "Z", 10, "the end of an append on a dead mount")
+        end(appender, "the append")
+        end(asker, "the other mount's stat")
+
+
 def idle_appender(paths):
     """His last part was as large as a request. Others need not wait for a next one. No watch sees the visit that tells so."""
     put(paths[0], b"")
@@ -156,7 +189,7 @@ def idle_appender(paths):
 
 
 def daemon_of(demo, name):
-    return cluster.child(int(read(f"{demo.base}/{name}.pid").split()[0]))
+    return cluster.child(demo.keeper_pid(name))
 
 
 def open_shared_log(path):
@@ -253,6 +286,7 @@ def test():
                         lambda: replace_daemon(demo, demo.keeper_pid(), signal.SIGUSR2)):
             for when in "before", "after":
                 stalled([f"{demo.mnt}/log", f"{other}/log"], slow, os.writev, 1, 2 << 20, **{when: replace})
+        killed_mount(demo, other, slow)
         paths = [f"{stack.enter_context(detached_mount(demo))}/log", f"{other}/log"]
         busy_appender(paths)
         idle_appender(paths)

@@ -141,7 +141,7 @@ static bool visit_node(struct visitor *visitor)
         const struct timespec times[2] = {{.tv_sec = FUSE_VISIT_TIME_S}, {.tv_nsec = UTIME_OMIT}};
         (void)utimensat(fd, "", times, AT_EMPTY_PATH); /* the daemon sees whether it arrives */
     }
-    snprintf(path, sizeof path, "/proc/self/fd/%d", fd); /* O_PATH does not do for the call */
+    snprintf(path, sizeof path, "/proc/thread-self/fd/%d", fd); /* the call takes no O_PATH */
     const bool done =
         !*errand->attribute || removexattr(path, errand->attribute) == 0 || errno == EOPNOTSUPP;
     return leave(visitor, fd) && done;
@@ -175,6 +175,9 @@ static int64_t do_visit(void *arg)
 {
     const struct job *job = arg;
     struct visitor visitor = {.device_number = job->message.device_number, .size = -1};
+    /* No signal ends a wait for the inode's lock. If this thread had the device then, a mount whose
+     * processes are all dead would live on, and who has the lock would wait for it for ever. */
+    (void)close_range((unsigned)job->device, (unsigned)job->device, CLOSE_RANGE_UNSHARE);
     memcpy(&visitor.errand, job->message.data, sizeof visitor.errand);
     if (!visit_at(&visitor, job->mountpoint)) /* it was moved or covered */
         fuse_each_place(visitor.device_number, visit_at, &visitor);
