@@ -182,7 +182,8 @@ void client_accessed(struct client *client, const struct wire_attr *attr, uint64
                              is_ours(client, read.ino) || !wire_read_is_first(&shown, read.atime);
     if (may_be_late && show(client, &read))
         send_late(client, row);
-    else if (!known_is_unwatched(client, read.ino, unwatched_ns) ||
+    else if (unwatched_ns <= client->accesses.recalled_ns ||
+             !known_is_unwatched(client, read.ino, unwatched_ns) ||
              !client_closed_has_room(client) || !show(client, &read) || !send(client, row))
         tell(client, read, attr->atime);
 }
@@ -193,32 +194,38 @@ void client_accessed_by(struct client *client, const struct meta_call *meta)
     client_accessed(client, attr, attr->flags & ATTR_UNWATCHED ? meta->asked_ns : 0);
 }
 
-/* Q1. A row that finds no room waits for that. */
-static may_yield void flush(struct client *client, uint64_t ino, bool of_group)
+/* Q1. A row that finds no room waits for that. False: the time is over. */
+static may_yield bool flush(struct client *client, uint64_t ino, bool of_group)
 {
     const uint64_t end_ns = env_now_ns() + FLUSH_NS;
     struct client_access *row = row_of(client, ino);
     bool is_left;
     if (PLANT(CLIENT_READS_KEPT))
-        return;
+        return true;
     do {
         is_left = of_group ? !client_accesses_send(client)
                            : row->ino == ino && !list_empty(&row->link) && !send(client, row);
         if (is_left)
             client_closed_drain(client, MIN(env_now_ns() + FULL_NS, end_ns));
     } while (is_left && env_now_ns() < end_ns);
-    client_closed_await_reads(client, ino, of_group, end_ns);
+    return client_closed_await_reads(client, ino, of_group, end_ns) && !is_left;
 }
 
 void client_access_flush(struct client *client, uint64_t ino)
 {
     if (!delegated_is_ours(client, ino) && !delegated_is_unsent(client, ino))
-        flush(client, ino, false);
+        (void)flush(client, ino, false);
 }
 
 void client_access_flush_group(struct client *client, uint64_t ino)
 {
-    flush(client, ino, true);
+    (void)flush(client, ino, true);
+}
+
+bool client_access_group_recalled(struct client *client, uint64_t ino)
+{
+    client->accesses.recalled_ns = env_now_ns();
+    return flush(client, ino, true);
 }
 
 /* Q4. Could the server have made this change before it had our read? */

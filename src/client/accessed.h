@@ -25,7 +25,8 @@ struct client_accesses {
     struct client_access rows[CLIENT_ACCESSES]; /* by inode */
     struct list unsent;                         /* in the order of due_ns */
     struct timer timer;
-    bool unwanted; /* client_ignore_reads */
+    uint64_t recalled_ns; /* when a new primary has last asked for times (U6 in meta/accessed.c) */
+    bool unwanted;        /* client_ignore_reads */
 };
 
 void client_accesses_init(struct client *client);
@@ -44,6 +45,8 @@ may_yield void client_access_flush(struct client *client, uint64_t ino);
 may_yield void client_access_flush_group(struct client *client, uint64_t ino);
 /* client_access_flush for a recall. changes: another client is about to change the inode. */
 may_yield void client_access_recalled(struct client *client, uint64_t ino, bool changes);
+/* A new primary of the inode's group asks for all times. False: some are still on their way. */
+may_yield must_check bool client_access_group_recalled(struct client *client, uint64_t ino);
 /* An answer about the inode may lack the time of a read here. */
 void client_access_show(struct client *client, struct wire_attr *attr);
 /* A program sets the time. */

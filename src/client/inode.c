@@ -320,7 +320,9 @@ void client_serve_recall(void *context, struct rpc_request *request)
     if ((req->flags & RECALL_LEASE) && client->forget &&
         !((req->flags & RECALL_READS) && client->accesses.unwanted))
         client->forget(client->forget_context, req->ino, request->tail, false);
-    if (result == 0)
+    if ((req->flags & RECALL_READS) && req->group != 0)
+        result = client_access_group_recalled(client, req->ino) ? result : -ERR_BUSY;
+    else if (result == 0)
         client_access_recalled(client, req->ino,
                                (req->flags & RECALL_LEASE) && request->tail.bytes == 0);
     rpc_reply(request, result, result < 0 ? NULL : &reply, (struct slice){0},

@@ -231,7 +231,7 @@ static bool is_flying(const struct wanted *wanted)
     return false;
 }
 
-void client_closed_await_reads(struct client *client, uint64_t ino, bool of_group,
+bool client_closed_await_reads(struct client *client, uint64_t ino, bool of_group,
                                uint64_t deadline_ns)
 {
     struct client_closed *closed = &client->closed;
@@ -240,4 +240,5 @@ void client_closed_await_reads(struct client *client, uint64_t ino, bool of_grou
         client_closed_send(client, ino);
     while (is_flying(&wanted) && waitq_wait(&closed->landed, deadline_ns) == 0)
         continue;
+    return !is_flying(&wanted);
 }

@@ -27,8 +27,9 @@ void client_closed_init(struct client *client);
 /* A time of access, for the next RELEASE. False: there is no room. */
 bool client_closed_put(struct client *client, const struct wire_release *row);
 bool client_closed_has_room(const struct client *client);
-/* Send those of the inode now, or those of its whole group, and wait until they have arrived. */
-may_yield void client_closed_await_reads(struct client *client, uint64_t ino, bool of_group,
+/* Send those of the inode now, or those of its whole group, and wait until they have arrived.
+ * False: the deadline. */
+may_yield bool client_closed_await_reads(struct client *client, uint64_t ino, bool of_group,
                                          uint64_t deadline_ns);
 /* The registration open_id of inode ino is no longer wanted; its primary is told soon. */
 void client_closed_add(struct client *client, uint64_t ino, uint64_t open_id);

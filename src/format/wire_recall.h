@@ -20,7 +20,8 @@ enum wire_recall_flags {
     /* Questions: -ETXTBSY if a program of yours still runs the file; or has it open for writing. */
     RECALL_IF_RUNS = 32,
     RECALL_IF_WRITES = 64,
-    /* The inode is not unwatched any more. With RECALL_LEASE: only its time of access changes. */
+    /* The inode is not unwatched any more. With RECALL_LEASE: only its time of access changes.
+     * With a group: nor is any other inode of its group. -ERR_BUSY: times are on their way. */
     RECALL_READS = 128,
 };
 /* RECALL: do so, then answer. Tail: a name in the directory ino, or nothing. */
@@ -30,7 +31,7 @@ struct wire_recall_req {
     uint64_t change; /* of the inode now; 0: not told. Grants of that time or before are recalled */
     uint16_t flags;  /* enum wire_recall_flags */
     uint16_t rivals; /* of RECALL_WRITER: so many others take turns with you; 0: answer at once */
-    uint32_t group;  /* of RECALL_DIRECTORY */
+    uint32_t group;  /* of RECALL_DIRECTORY, RECALL_READS */
 };
 FORMAT_SIZE(struct wire_recall_req, 32);
 struct wire_recall_rep {

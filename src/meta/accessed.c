@@ -24,9 +24,11 @@
  * U4. The change number stays. Caches of bytes, snapshots, the other site and delegations of NFS
  *     ignore reads. So who is told of one keeps his lease for other changes.
  * U5. A time that a program has set stands against reads that came before.
+ * U6. A new primary does not know what was unwatched. While leases of the last one may go on
+ *     (stranger.c), it takes each unread inode for unwatched. It asks all who may have leases once,
+ *     for the whole group.
  *
- * Crash cases. A new primary does not know what was unwatched. It gets those times a moment late.
- * So does any primary from a reader who stays silent until his lease has ended. */
+ * Limits. A silent reader is waited for until his lease has ended. His times come late. */
 #include "meta/accessed.h"
 
 #include "base/plant.h"
@@ -69,15 +71,38 @@ static bool find_reader(const struct meta_op *op, uint64_t ino, struct lease_hol
            lease_reader(&op->service->leases, ino, op->req->session, env_now_ns(), ret_reader);
 }
 
+/* U6 */
+static bool has_strange_reader(const struct meta_op *op, uint64_t ino)
+{
+    uint32_t home;
+    return op->req->session != 0 && strangers_left(op->mg, op->req->session) &&
+           !op->mg->strangers_told && meta_group_of_ino(op->service, ino, &home) == 0 &&
+           home == op->mg->id && !PLANT(META_READER_UNASKED);
+}
+
+static may_yield void collect_strangers(struct meta_op *op, uint64_t ino)
+{
+    struct meta_group *mg = op->mg;
+    fiber_mutex_lock(&mg->strangers_mutex);
+    if (!mg->dead && has_strange_reader(op, ino)) {
+        recall_strange_reads(mg, ino);
+        mg->strangers_told = true;
+    }
+    fiber_mutex_unlock(&mg->strangers_mutex);
+}
+
 bool accessed_is_untold(const struct meta_op *op, uint64_t ino, const struct disk_inode *row)
 {
     struct lease_holder reader;
-    return is_unread(row, op->now) && find_reader(op, ino, &reader);
+    return is_unread(row, op->now) &&
+           (has_strange_reader(op, ino) || find_reader(op, ino, &reader));
 }
 
 void accessed_collect(struct meta_op *op, uint64_t ino)
 {
     struct lease_holder reader;
+    if (has_strange_reader(op, ino))
+        collect_strangers(op, ino);
     if (!find_reader(op, ino, &reader))
         return;
     recall_reads(op->mg, ino, &reader);

@@ -141,11 +141,13 @@ struct meta_group {
     uint64_t feed_swept;         /* which read so many */
     bool sweeping_feed;
 
-    uint64_t since_ns;     /* served here */
-    struct htable lessees; /* struct meta_lessee (stranger.c) */
-    uint64_t strangers_ns; /* until then, another primary's leases may go on: */
-    uint32_t strangers;    /* those of so many sessions, */
-    uint64_t stranger;     /* of which this is one */
+    uint64_t since_ns;                  /* served here */
+    struct htable lessees;              /* struct meta_lessee (stranger.c) */
+    uint64_t strangers_ns;              /* until then, another primary's leases may go on: */
+    uint32_t strangers;                 /* those of so many sessions, */
+    uint64_t stranger;                  /* of which this is one */
+    bool strangers_told;                /* of their reads (accessed.c) */
+    struct fiber_mutex strangers_mutex; /* held while they are asked for that */
     struct random random;
     struct usages usages;   /* what there is after the last record (usage.c), */
     struct dues dues;       /* what directories have not heard of (below.c) */

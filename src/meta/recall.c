@@ -260,6 +260,20 @@ void recall_reads(struct meta_group *mg, uint64_t ino, const struct lease_holder
     tell_or_outwait(mg, &(struct recalls){&recall, 1, 1}, &what, (struct slice){0});
 }
 
+void recall_strange_reads(struct meta_group *mg, uint64_t ino)
+{
+    const struct wire_recall_req what = {.ino = ino, .flags = RECALL_READS, .group = mg->id};
+    const uint32_t count = strangers_list(mg, NULL, 0);
+    uint64_t *sessions = mem_alloc((count + 1) * sizeof *sessions);
+    struct recalls recalls = {0};
+    (void)strangers_list(mg, sessions, count);
+    for (uint32_t i = 0; i < count; i++)
+        recalls_add(&recalls, sessions[i], mg->strangers_ns);
+    mem_free(sessions);
+    tell_or_outwait(mg, &recalls, &what, (struct slice){0});
+    mem_free(recalls.all);
+}
+
 /* ---- recalls of leases, and who waits for them ------------------------------------------- */
 
 struct lease_recall {

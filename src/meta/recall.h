@@ -26,6 +26,9 @@ may_yield must_check int recall_leases(struct meta_group *mg, const struct lease
 void recall_apart(struct meta_group *mg, const struct lease_change *change);
 /* Have the client tell of its reads of the inode. Returns when it has, or at its until_ns. */
 may_yield void recall_reads(struct meta_group *mg, uint64_t ino, const struct lease_holder *reader);
+/* The same for all inodes of the group, and all who may have leases of its last primary. ino: one
+ * of these inodes. */
+may_yield void recall_strange_reads(struct meta_group *mg, uint64_t ino);
 /* Have clients send what they keep back (RECALL_FLUSH): everybody who uses this server, or only
  * those who may have leases from the group's last primary. Returns how many have not said that they
  * have. */

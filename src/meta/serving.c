@@ -54,6 +54,7 @@ static struct meta_group *group_new(struct meta_service *service, struct group *
     list_init(&mg->recalls);
     list_init(&mg->rivals);
     waitq_init(&mg->rival_gone);
+    fiber_mutex_init(&mg->strangers_mutex);
     list_init(&mg->notings);
     waitq_init(&mg->noted);
     htable_init(&mg->opens);

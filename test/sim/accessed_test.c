@@ -3,7 +3,8 @@
  * sends no request for that (meta/accessed.c).
  * Method: one client reads a file, a directory or a link, in each state of its leases. Another one
  * looks right afterwards, in each way. It has looked before, too, or has not. Then both read at
- * once, one of them dies, and directories are split. Virtual time; arguments: seeds. */
+ * once, one of them dies, and directories are split. The primary is replaced.
+ * Virtual time; arguments: seeds. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -24,6 +25,10 @@ struct run {
     struct client_place place;
     uint64_t ino;
     struct client_file *files[2]; /* of the reader and the other one, or NULL */
+    struct sim_node *far;         /* a host of the reader alone */
+    struct client_kept *kept;
+    enum kind kind;
+    uint32_t primary; /* of the inode; from 0 */
     uint32_t count;
     bool splits; /* each directory with a name does */
     char name[16];
@@ -307,6 +312,71 @@ static void survivor_fiber(void *arg)
     run->done = true;
 }
 
+/* ---- the time is still on its way ------------------------------------------------------------ */
+
+static void process_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct map_client *map;
+    const struct client_options options = {.delegates = true, .kept = run->kept, .true_root = true};
+    run->kept->life++;
+    run->files[0] = NULL;
+    run->reader = cluster_client_as(&run->cluster, &options, &map);
+    client_files_restored(run->reader);
+    run->done = true;
+}
+
+static void read_fiber(void *arg)
+{
+    struct run *run = arg;
+    cluster_await_sync(&run->cluster, run->reader->map);
+    make(run, run->kind);
+    read_it(run, run->kind);
+    const struct map_group *group = map_view_of_ino(map_client_view(run->reader->map), run->ino);
+    run->primary = cluster_index_of(&run->cluster, group->primary);
+    run->done = true;
+}
+
+static void look_fiber(void *arg)
+{
+    struct run *run = arg;
+    const struct wire_attr seen = look_at(run, GETATTR);
+    EXPECT(seen.atime.ns > seen.btime.ns);
+    run->done = true;
+}
+
+static void heal_fiber(void *arg)
+{
+    struct run *run = arg;
+    fiber_sleep(META_LEASE_NS / 4);
+    cluster_cut_off(&run->cluster, run->far, false);
+}
+
+/* If the primary crashes, the reader is slow to hear of that. If it hangs, the time goes to it. */
+static void new_primary(struct run *run, struct sim_node *host, bool hangs)
+{
+    run->kind = SMALL;
+    RUN_ON(run->far, read_fiber);
+    if (hangs) {
+        cluster_power_off(&run->cluster, run->primary);
+    } else {
+        cluster_cut_off(&run->cluster, run->far, true);
+        cluster_crash(&run->cluster, run->primary);
+        reactor_spawn(sim_node_reactor(host), "heal", heal_fiber, run);
+    }
+    RUN_ON(host, look_fiber);
+    cluster_restart(&run->cluster, run->primary);
+}
+
+static void on_its_way(struct run *run, struct sim_node *host)
+{
+    run->far = cluster_host(&run->cluster, 3);
+    run->kept = cluster_kept_new(4711);
+    RUN_ON(run->far, process_fiber);
+    for (uint32_t i = 0; i < 4; i++)
+        new_primary(run, host, i % 2);
+}
+
 static bool run_seed(uint64_t seed, bool asked)
 {
     struct run *run = calloc(1, sizeof *run);
@@ -320,7 +390,12 @@ static bool run_seed(uint64_t seed, bool asked)
     static const struct split_rules always = {.large = 1, .hot = UINT32_MAX, .batch = 4};
     cluster_set_split_rules(&run->cluster, &always);
     RUN_ON(host, split_fiber);
+    run->splits = false;
+    static const struct split_rules never = {.large = UINT32_MAX, .hot = UINT32_MAX, .batch = 4};
+    cluster_set_split_rules(&run->cluster, &never);
+    on_its_way(run, host);
     const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
+    cluster_kept_free(run->kept);
     free(run);
     return passed;
 }

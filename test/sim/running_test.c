@@ -186,6 +186,11 @@ static void slow_fiber(void *arg)
                            {run->one, run->ino, RUNS, 50 * NS_PER_MS, NULL, 0, NULL}};
     const uint32_t winners = race(run, two, ARRAY_COUNT(two));
     EXPECT(winners == 1 || winners == 2);
+    /* The file counts as read, so that failover_fiber waits for no reader. */
+    const struct client_setattr read = {.valid = META_SET_ATIME,
+                                        .atime = file_time_at(env_wall_ns() + 60 * NS_PER_S)};
+    CHECK(client_setattr(run->one, &(struct client_cred){0}, run->ino, &read,
+                         &(struct wire_attr){0}));
     run->done = true;
 }
 
