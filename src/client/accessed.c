@@ -21,9 +21,11 @@
  * Q2. A read that waits is shown only afterwards. So a second one here waits, too.
  * Q3. A read says which change of the inode its reader knew (U5 in meta/accessed.c).
  * Q4. Our time is not shown after a change by another client: that may have set it.
+ * Q5. A read that does not wait is in the kept memory (kept.c) until the server has it. One that
+ *     finds no place there waits.
  *
- * Failures. The process dies: the times of the last second are lost. Servers do not answer within
- * TELL_NS, or FLUSH_NS for Q1: the time comes late.
+ * Failures. The process dies: the next one sends the times. Servers do not answer within TELL_NS,
+ * or FLUSH_NS for Q1: the time comes late.
  *
  * Limits. If another client sets the time within SHOWN_NS after a read here, a relaxed client shows
  * the time of the read for so long. So may one that goes on changing names, and has no lease. */
@@ -46,6 +48,39 @@
 static struct client_access *row_of(struct client *client, uint64_t ino)
 {
     return &client->accesses.rows[hash_u64(ino) % CLIENT_ACCESSES];
+}
+
+/* The kept row of the inode, or a free one. NULL: there is neither. */
+static struct kept_read *kept_row_of(struct client *client, uint64_t ino)
+{
+    struct client_kept *kept = client->options.kept;
+    struct kept_read *set = kept ? kept->reads[hash_u64(ino) % KEPT_READ_SETS] : NULL, *free = NULL;
+    for (uint32_t i = 0; set && i < KEPT_READ_WAYS; i++) {
+        if (set[i].ino == ino)
+            return &set[i];
+        if (!free && set[i].ino == 0)
+            free = &set[i];
+    }
+    return free;
+}
+
+/* Q5. False: there is no place. A death between the stores leaves the read to the next process. */
+static bool keep(struct client *client, const struct wire_release *read)
+{
+    struct kept_read *row = kept_row_of(client, read->ino);
+    if (!row)
+        return !client->options.kept;
+    row->atime = read->atime;
+    row->change = read->change;
+    __atomic_store_n(&row->ino, read->ino, __ATOMIC_RELEASE);
+    return true;
+}
+
+void client_access_told(struct client *client, const struct wire_release *read)
+{
+    struct kept_read *row = kept_row_of(client, read->ino);
+    if (row && row->ino == read->ino && row->atime.ns <= read->atime.ns)
+        __atomic_store_n(&row->ino, 0, __ATOMIC_RELEASE);
 }
 
 static void arm(struct client_accesses *accesses, uint64_t not_before_ns)
@@ -85,6 +120,21 @@ void client_accesses_init(struct client *client)
     timer_init(&client->accesses.timer, timer_due);
     for (uint32_t i = 0; i < CLIENT_ACCESSES; i++)
         list_init(&client->accesses.rows[i].link);
+}
+
+void client_accesses_restore(struct client *client)
+{
+    const struct client_kept *kept = client->options.kept;
+    for (uint32_t i = 0; kept && kept->life > 1 && i < KEPT_READ_SETS * KEPT_READ_WAYS; i++) {
+        const struct kept_read read = kept->reads[i / KEPT_READ_WAYS][i % KEPT_READ_WAYS];
+        if (read.ino == 0)
+            continue;
+        struct client_access *row = row_of(client, read.ino);
+        row->ino = read.ino;
+        row->change = read.change;
+        row->atime = read.atime;
+        client_closed_force(client, &(struct wire_release){read.ino, 0, read.change, read.atime});
+    }
 }
 
 bool client_accesses_send(struct client *client)
@@ -154,10 +204,15 @@ static may_yield void tell(struct client *client, struct wire_release read, stru
     const bool told = meta_call_plain(client, NULL, &meta) == 0;
     if (told && meta.rep.attr.atime.ns > old.ns)
         read.atime = meta.rep.attr.atime;
-    if (!show(client, &read))
+    const bool shown = show(client, &read);
+    if (!shown)
         known_recalled(client, read.ino, 0); /* so the next use asks */
-    else if (!told)
-        send_late(client, row_of(client, read.ino));
+    if (told || !shown) {
+        client_access_told(client, &read);
+        return;
+    }
+    (void)keep(client, &read); /* it has waited as long as it may */
+    send_late(client, row_of(client, read.ino));
 }
 
 /* Does the server ask us before anybody else sees the inode, for as long as we like? */
@@ -180,11 +235,12 @@ void client_accessed(struct client *client, const struct wire_attr *attr, uint64
     client_access_show(client, &shown);
     const bool may_be_late = client->options.believe_ns || client->options.brief ||
                              is_ours(client, read.ino) || !wire_read_is_first(&shown, read.atime);
-    if (may_be_late && show(client, &read))
+    const bool is_unwatched = unwatched_ns > client->accesses.recalled_ns &&
+                              known_is_unwatched(client, read.ino, unwatched_ns);
+    if (may_be_late && keep(client, &read) && show(client, &read))
         send_late(client, row);
-    else if (unwatched_ns <= client->accesses.recalled_ns ||
-             !known_is_unwatched(client, read.ino, unwatched_ns) ||
-             !client_closed_has_room(client) || !show(client, &read) || !send(client, row))
+    else if (!is_unwatched || !client_closed_has_room(client) || !keep(client, &read) ||
+             !show(client, &read) || !send(client, row))
         tell(client, read, attr->atime);
 }
 
@@ -267,6 +323,8 @@ void client_access_forget(struct client *client, uint64_t ino)
     struct client_access *row = row_of(client, ino);
     if (row->ino != ino)
         return;
+    if (!list_empty(&row->link))
+        client_access_told(client, &(struct wire_release){.ino = ino, .atime = row->atime});
     list_remove(&row->link);
     row->ino = 0;
 }

@@ -30,6 +30,10 @@ struct client_accesses {
 };
 
 void client_accesses_init(struct client *client);
+/* Show and send the reads that an earlier process has left (Q5). */
+void client_accesses_restore(struct client *client);
+/* The server has the read, or will never take it. */
+void client_access_told(struct client *client, const struct wire_release *read);
 /* Would a read of what has these attributes change the time of access? */
 bool client_access_counts(struct client *client, const struct wire_attr *attr);
 /* For a request that comes before a read: META_ACCESSES, or 0. */

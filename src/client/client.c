@@ -181,6 +181,7 @@ struct client *client_new(struct rpc *rpc, struct map_client *map,
     client_kept_begin(client);
     delegated_begin(client);
     behind_begin(client);
+    client_accesses_restore(client);
     rpc_on_peer_lost(rpc, peer_lost, client);
     rpc_register(rpc, RPC_RECALL, client_serve_recall, client);
     rpc_register(rpc, RPC_REMOVED, pins_serve_removed, client);

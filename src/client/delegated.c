@@ -378,6 +378,12 @@ bool delegated_is_unsent(const struct client *client, uint64_t ino)
     return inode && inode->home->group->sent < inode->last;
 }
 
+bool delegated_has_left(const struct client *client, uint32_t id)
+{
+    const struct delegated_group *group = client->delegated ? client->delegated->by_id[id] : NULL;
+    return group && group->sent < group->left;
+}
+
 void delegated_accessed(struct client *client, uint64_t ino, struct file_time atime)
 {
     struct image_inode *inode = client->delegated ? image_find(client->delegated, ino) : NULL;

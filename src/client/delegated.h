@@ -34,6 +34,8 @@ bool delegated_hides(const struct client *client, uint64_t ino);
 bool delegated_is_ours(const struct client *client, uint64_t ino);
 /* May the server lack steps that concern the inode, or the inode itself? */
 bool delegated_is_unsent(const struct client *client, uint64_t ino);
+/* May the group lack steps that an earlier process has left? */
+bool delegated_has_left(const struct client *client, uint32_t id);
 /* A program has read the inode at that time. */
 void delegated_accessed(struct client *client, uint64_t ino, struct file_time atime);
 

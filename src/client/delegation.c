@@ -226,8 +226,10 @@ static may_yield void give_all_back(struct giving *giving)
     struct delegated_group *group = giving->group;
     struct delegated *all = group->client->delegated;
     (void)steps_send(group, group->taken, 0); /* it has no deadline */
-    if (group->is_inherited)
+    if (group->is_inherited) {
+        client_access_flush_group(group->client, group->ino);
         add_inherited(giving);
+    }
     (void)client_files_hand_over(group->client, group->id, 0, 0); /* V9 */
     tell(giving, DELEGATION_ENDS_ALL);
     all->fenced_groups -= group->fenced;

@@ -72,6 +72,14 @@ struct kept_mtime {
 };
 enum { KEPT_MTIMES = 4096 };
 
+/* A read of which no server knows yet (accessed.c). */
+struct kept_read {
+    uint64_t ino; /* written last; 0: none */
+    uint64_t change;
+    struct file_time atime;
+};
+enum { KEPT_READ_SETS = 512, KEPT_READ_WAYS = 8 };
+
 /* What an owner of locks on a file has (theory in locker.c). */
 struct kept_locker {
     uint64_t ino; /* written last; 0: free */
@@ -180,8 +188,9 @@ struct client_kept {
     uint32_t volume;        /* that the key sees, */
     uint64_t holder;        /* and map_rights_holder of its rights */
     struct kept_df df;
-    struct kept_mtime mtimes[KEPT_MTIMES];       /* by hash of the inode */
-    struct kept_dirty dirty[MAP_GROUPS_MAX + 1]; /* by group */
+    struct kept_mtime mtimes[KEPT_MTIMES];                  /* by hash of the inode */
+    struct kept_read reads[KEPT_READ_SETS][KEPT_READ_WAYS]; /* the same */
+    struct kept_dirty dirty[MAP_GROUPS_MAX + 1];            /* by group */
     struct kept_loss losses[KEPT_LOSSES];
     struct kept_locker lockers[KEPT_LOCKERS];
     struct kept_steps steps;

@@ -17,6 +17,8 @@
  * R2. No close waits. If closed[] is full, its rows become flights. A silent group opens no files,
  *     so its flights have no more rows than it had open files. Times of access wait for room.
  * R3. While closed[] has rows, or a flight has failed, the timer is armed.
+ * R4. Times of access wait for the steps that an earlier process has left in their group (steps.c).
+ *     The server may lack the inode before.
  *
  * Failures. The primary is gone: the client sends again every CLIENT_RELEASE_NS, to the primary
  * that the map then names. The client dies, or gives up: the registrations end with its session. */
@@ -65,6 +67,10 @@ static void flight_landed(struct rpc_async *async)
         flight_failed(flight);
         return;
     }
+    for (uint32_t i = 0; i < flight->count; i++) {
+        if (flight->rows[i].open_id == 0)
+            client_access_told(flight->client, &flight->rows[i]);
+    }
     closed->flying -= flight->count;
     list_remove(&flight->reading);
     mem_free(flight);
@@ -77,7 +83,7 @@ static void flight_send(struct flight *flight)
     const struct map_view *view = map_client_view(client->map);
     const struct map_group *group = view ? map_view_of_ino(view, flight->rows[0].ino) : NULL;
     const struct map_node *node = group ? map_view_node(view, group->primary) : NULL;
-    if (!node) {
+    if (!node || (!list_empty(&flight->reading) && delegated_has_left(client, group->id))) {
         flight_failed(flight);
         return;
     }
@@ -184,15 +190,19 @@ bool client_closed_put(struct client *client, const struct wire_release *row)
     return true;
 }
 
-void client_closed_add(struct client *client, uint64_t ino, uint64_t open_id)
+void client_closed_force(struct client *client, const struct wire_release *row)
 {
     struct client_closed *closed = &client->closed;
-    if (client_is_past(ino))
-        return;                             /* no server knows of it */
     if (closed->count == CLIENT_CLOSED_MAX) /* R2 */
         send_rows(client);
-    closed->rows[closed->count++] = (struct wire_release){.ino = ino, .open_id = open_id};
+    closed->rows[closed->count++] = *row;
     arm(closed);
+}
+
+void client_closed_add(struct client *client, uint64_t ino, uint64_t open_id)
+{
+    if (!client_is_past(ino)) /* else no server knows of it */
+        client_closed_force(client, &(struct wire_release){.ino = ino, .open_id = open_id});
 }
 
 void client_closed_drain(struct client *client, uint64_t deadline_ns)

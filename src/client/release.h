@@ -26,6 +26,8 @@ struct client_closed {
 void client_closed_init(struct client *client);
 /* A time of access, for the next RELEASE. False: there is no room. */
 bool client_closed_put(struct client *client, const struct wire_release *row);
+/* The same, also if there is no room. */
+void client_closed_force(struct client *client, const struct wire_release *row);
 bool client_closed_has_room(const struct client *client);
 /* Send those of the inode now, or those of its whole group, and wait until they have arrived.
  * False: the deadline. */

@@ -3,8 +3,8 @@
  * sends no request for that (meta/accessed.c).
  * Method: one client reads a file, a directory or a link, in each state of its leases. Another one
  * looks right afterwards, in each way. It has looked before, too, or has not. Then both read at
- * once, one of them dies, and directories are split. The primary is replaced.
- * Virtual time; arguments: seeds. */
+ * once, one of them dies, and directories are split. The reader's process is replaced, and so is
+ * the primary. Virtual time; arguments: seeds. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -345,6 +345,17 @@ static void look_fiber(void *arg)
     run->done = true;
 }
 
+static void killed(struct run *run, struct sim_node *host, enum kind kind)
+{
+    run->kind = kind;
+    RUN_ON(run->far, read_fiber);
+    sim_node_crash(run->far);
+    sim_node_restart(run->far);
+    RUN_ON(run->far, process_fiber);
+    RUN_ON(host, look_fiber);
+    sim_run_for(run->cluster.sim, IDLE_NS);
+}
+
 static void heal_fiber(void *arg)
 {
     struct run *run = arg;
@@ -373,6 +384,8 @@ static void on_its_way(struct run *run, struct sim_node *host)
     run->far = cluster_host(&run->cluster, 3);
     run->kept = cluster_kept_new(4711);
     RUN_ON(run->far, process_fiber);
+    for (enum kind kind = 0; kind < KINDS; kind++)
+        killed(run, host, kind);
     for (uint32_t i = 0; i < 4; i++)
         new_primary(run, host, i % 2);
 }
