@@ -9,11 +9,11 @@
  * the answer to a LOOKUP. A connection breaks (BREAKS). A daemon is replaced (RESTARTS). A mount
  * dies (DEATHS). The next primary knows no pinner and no pin (MOVES). The primary is cut off, and
  * comes back (CUTS).
- * Time. Four waits have an end: a round's term, a mount's wait for a LOOKUP, the grace of a
- * session, and that of a primary. A mount is *silent* once it has missed one of them (SILENCES). A
- * round or a session does not make it so if the primary has been cut off and knows that. A cut that
- * begins in a round may go unnoticed, and counts as silence then. A primary's grace outlasts a
- * round.
+ * Time. Three waits have an end: a round's term, the grace of a session, and that of a primary. A
+ * mount is *silent* once it has missed one of them (SILENCES). A round or a session does not make it
+ * so if the primary has been cut off and knows that. A cut that begins in a round may go unnoticed,
+ * and counts as silence then. A primary's grace outlasts a round.
+ * A mount's wait for a LOOKUP may end at any time.
  * Rules. N1, N6, N7, I1, I2 and the grace of a primary keep P1. I3 and the sweep keep P2.
  *
  * Left out.
@@ -24,7 +24,7 @@
  *  - Leases on names (names.pml). No program gets the inode by a cached name after the removal.
  *  - Two pins of one mount. They have the same fate, so a second notice shares the first one's pin.
  *  - The orderly end of a mount. It has no programs then, and only spares the waits for a dead one.
- *  - io_timeout. It is much longer than the four waits, so a request is sent until it arrives.
+ *  - io_timeout. It is much longer than the three waits, so a request is sent until it arrives.
  *  - A second OPEN after a failed try to connect. It only gives a refused pin another chance.
  *
  * Properties.
@@ -39,7 +39,8 @@
  *  wrong: BUG_CLOSED_UNTOLD OPENS=1
  *  wrong: BUG_FIRST_ANSWER_ENDS_ROUND MOUNTS=2
  *  wrong: BUG_ANSWERS_BEFORE_OPEN
- *  wrong: BUG_LOOKUP_UNAWAITED
+ *  wrong: BUG_PASSED_LOOKUP_COUNTS
+ *  wrong: BUG_FOUND_UNPINNED
  *  wrong: BUG_PINNER_ONCE BREAKS=1
  *  wrong: BUG_KERNEL_UNASKED RESTARTS=1
  *  wrong: BUG_NO_GRACE MOVES=1
@@ -84,7 +85,7 @@
 #define NEW_MOUNT 0
 #endif
 
-mtype = { NONE, NAMED, ORPHAN, GONE, DUE, BEGUN, PRUNED, ANSWERED };
+mtype = { NONE, NAMED, ORPHAN, GONE, DUE, BEGUN, PRUNED, ANSWERED, FOUND };
 
 /* A set has a bit for each mount. A mount has the number of its process. */
 #define ALL         ((1 << MOUNTS) - 1)
@@ -126,10 +127,15 @@ byte breaks = BREAKS, restarts = RESTARTS, deaths = DEATHS, moves = MOVES, cuts 
 #else
 #define IS_KNOWN (count > 0 || (resumed && cached > 0)) /* keep_known, I1 */
 #endif
-#ifdef BUG_LOOKUP_UNAWAITED
-#define AWAITS_LOOKUP false
+#ifdef BUG_PASSED_LOOKUP_COUNTS
+#define IS_PASSED false
 #else
-#define AWAITS_LOOKUP (lookup != NONE) /* I2 */
+#define IS_PASSED passed /* I2 */
+#endif
+#ifdef BUG_FOUND_UNPINNED
+#define IS_FOUND false
+#else
+#define IS_FOUND (lookup == FOUND) /* I2 */
 #endif
 #ifdef BUG_ANSWERS_BEFORE_OPEN
 #define AWAITS_OPEN false
@@ -137,9 +143,9 @@ byte breaks = BREAKS, restarts = RESTARTS, deaths = DEATHS, moves = MOVES, cuts 
 #define AWAITS_OPEN has(must_open) /* pin_one */
 #endif
 #ifdef BUG_COUNT_KEEPS_PIN
-#define IS_NEEDED (cached > 0 || count > 0)
+#define IS_NEEDED (cached > 0 || count > 0 || IS_FOUND)
 #else
-#define IS_NEEDED (cached > 0) /* I3 */
+#define IS_NEEDED (cached > 0 || IS_FOUND) /* I3 */
 #endif
 #ifdef BUG_DEAD_KEEPS_PIN
 #define EXPIRES 0
@@ -181,25 +187,27 @@ active [MOUNTS] proctype Mount()
     byte cached, forgets; /* the kernel's lookups, and those of a FORGET on its way */
     byte count;           /* the daemon's */
     bit resumed;
+    bit passed, found;    /* the LOOKUP is; and it had found the inode by then */
 end:
     do
     /* Programs, and the kernel. */
     :: d_step { lookups > 0 && lookup == NONE && inode == NAMED -> lookups--; lookup = DUE }
     :: d_step { lookup == DUE && REACHES -> lookup = (inode == NAMED -> ANSWERED : NONE) }
-    :: d_step { lookup == ANSWERED -> lookup = NONE; count++; cached++; add(used) }
-    :: d_step { lookup == ANSWERED -> lookup = NONE; count++ } /* the answer gets lost */
+    :: d_step { lookup == ANSWERED -> lookup = (IS_PASSED -> DUE : FOUND); passed = 0 }
+    :: d_step { lookup == FOUND -> lookup = NONE; count++; cached++; add(used) }
+    :: d_step { lookup == FOUND -> lookup = NONE; count++ } /* the answer gets lost */
     :: d_step { has(used) -> remove(used) }
     :: d_step { forgets > 0 -> count = (count > forgets -> count - forgets : 0); forgets = 0 }
 
     /* serve_removed */
     :: d_step { has(notices) && serving == NONE && REACHES -> add(delivered); serving = BEGUN }
-    :: d_step { serving == BEGUN && (!AWAITS_LOOKUP || SILENCES) ->
-        if :: AWAITS_LOOKUP -> add(silent) :: else fi; /* LOOKUPS_NS */
+    :: d_step { serving == BEGUN ->
+        passed = (lookup == DUE || lookup == ANSWERED); found = IS_FOUND; /* pass_finders */
         if :: IS_KNOWN -> prune() :: else fi;
         serving = PRUNED }
     :: d_step { serving == PRUNED ->
-        if :: IS_KNOWN -> add(pins); add(must_open) :: else fi;
-        serving = ANSWERED }
+        if :: IS_KNOWN || found -> add(pins); add(must_open) :: else fi;
+        found = 0; serving = ANSWERED }
     :: d_step { serving == ANSWERED && !AWAITS_OPEN && (REACHES || !has(delivered)) ->
         if :: has(delivered) -> notice_end() :: else fi;
         serving = NONE }
@@ -237,7 +245,8 @@ end:
     /* Faults, and their ends. */
     :: d_step { has(connected) && (cut || breaks > 0) -> breaks = breaks - !cut; lose_connection() }
     :: d_step { restarts > 0 && !has(dead) -> restarts--; lose_connection(); /* pins have handles */
-        serving = NONE; count = 0; resumed = 1 }
+        if :: lookup == FOUND -> lookup = DUE :: else fi;
+        serving = NONE; count = 0; passed = 0; found = 0; resumed = 1 }
     :: d_step { deaths > 0 && !has(dead) -> deaths--; add(dead); remove(used); remove(pins);
         lose_connection(); remove(must_open);
         lookup = NONE; serving = NONE; lookups = 0; cached = 0; forgets = 0; count = 0 }

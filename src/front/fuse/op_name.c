@@ -48,25 +48,22 @@ static may_yield int reply_removed(struct fuse_request *request, const struct cl
     return fuse_reply(request, NULL, 0);
 }
 
-int fuse_op_lookup(struct fuse_request *request)
+static may_yield int look_up(struct fuse_request *request, struct client_place place,
+                             struct fuse_finder *finder)
 {
-    struct client_place place;
-    struct wire_attr attr;
-    int result = take_place(request, &place);
-    if (result < 0)
-        return result;
-    struct fuse_visit *visit = fuse_visit_of(request, place.name);
-    if (visit)
-        return fuse_visit_lookup(request, visit);
     struct client *client = request->front->client;
+    struct wire_attr attr;
+    int result;
     request->looked_up = fuse_hash_place(&place);
     /* The kernel asks for these two when it resolves a file handle (open_by_handle_at, NFS). */
     bool itself = slice_equal(place.name, slice_of(".", 1));
     bool parent = slice_equal(place.name, slice_of("..", 2));
-    if (itself || (parent && place.dir == client_root(client)))
-        result = client_getattr(client, &request->cred, place.dir, &attr);
-    else
-        result = fuse_lookup(request, &place, &attr);
+    do {
+        if (itself || (parent && place.dir == client_root(client)))
+            result = client_getattr(client, &request->cred, place.dir, &attr);
+        else
+            result = fuse_lookup(request, &place, &attr);
+    } while (result == 0 && !fuse_pins_found(finder, attr.ino));
     if (result == 0 && itself && attr.nlink == 0)
         result = -ESTALE; /* the kernel had let it go (N2 in meta/pins.c) */
     const bool asks_again = result == 0 && fuse_forget_old_acl(request, &attr);
@@ -91,6 +88,22 @@ int fuse_op_lookup(struct fuse_request *request)
     else if (result == 0 && !asks_again)
         (void)fuse_tell_size(request, &attr);
     return result < 0 ? result : fuse_reply_entry(request, place.name, &attr);
+}
+
+int fuse_op_lookup(struct fuse_request *request)
+{
+    struct client_place place;
+    struct fuse_finder finder;
+    int result = take_place(request, &place);
+    if (result < 0)
+        return result;
+    struct fuse_visit *visit = fuse_visit_of(request, place.name);
+    if (visit)
+        return fuse_visit_lookup(request, visit);
+    fuse_pins_finds(request->front, &finder);
+    result = look_up(request, place, &finder);
+    list_remove(&finder.link);
+    return result;
 }
 
 int fuse_op_readlink(struct fuse_request *request)

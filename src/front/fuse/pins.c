@@ -16,6 +16,8 @@
  * I1. The kernel has a node, or is about to get it, only while it has a count here. Those that an
  *     earlier daemon has given have none. So a later daemon also asks the kernel.
  * I2. A LOOKUP that has begun before the server's message may still bring the inode. It ends first.
+ *     One that is too slow for that is *passed*: what it has found is pinned, and an answer that it
+ *     gets later counts only if it finds the same inode again.
  * I3. An answer may get lost, and its count stays. So no count alone keeps a pin for long.
  * I4. Cached names in a directory keep it, also those that do not exist. So a directory is dropped
  *     by its name. Names that a program looks for in it later are dropped one by one.
@@ -133,6 +135,52 @@ static bool any_request(struct fuse_front *front,
     return false;
 }
 
+/* ---- slow LOOKUPs (I2) ----------------------------------------------------------------------- */
+
+void fuse_pins_finds(struct fuse_front *front, struct fuse_finder *finder)
+{
+    *finder = (struct fuse_finder){.begun_ns = env_now_ns()};
+    list_push_back(&front->pins.finders, &finder->link);
+}
+
+bool fuse_pins_found(struct fuse_finder *finder, uint64_t ino)
+{
+    const bool counts = !finder->is_passed || finder->ino == ino;
+    finder->ino = ino;
+    finder->is_passed = false;
+    return counts;
+}
+
+static bool is_found(const struct fuse_front *front, uint64_t ino)
+{
+    const struct fuse_finder *finder;
+    list_for_each (finder, &front->pins.finders, link) {
+        if (finder->ino == ino)
+            return true;
+    }
+    return false;
+}
+
+/* Move those of inos to the front that passed LOOKUPs have found. Returns how many. */
+static uint32_t pass_finders(struct fuse_front *front, uint64_t came_ns, uint64_t *inos,
+                             uint32_t count)
+{
+    struct fuse_finder *finder;
+    uint32_t found = 0;
+    list_for_each (finder, &front->pins.finders, link) {
+        if (finder->begun_ns > came_ns || PLANT(FUSE_PINS_HASTY))
+            break;
+        finder->is_passed = true;
+        for (uint32_t i = found; finder->ino != 0 && i < count; i++) {
+            if (inos[i] != finder->ino)
+                continue;
+            inos[i] = inos[found];
+            inos[found++] = finder->ino;
+        }
+    }
+    return found;
+}
+
 /* ---- the end of pins ------------------------------------------------------------------------- */
 
 static bool is_in_directory(const struct fuse_request *request, uint64_t node)
@@ -191,8 +239,11 @@ static may_yield bool is_needed(struct fuse_front *front, struct pin *pin)
 {
     if (pin->is_late || front->ended)
         return false;
+    if (is_found(front, pin->ino))
+        pin->since_ns = env_now_ns(); /* I3 counts from its answer */
     if (!fuse_knows_inode(front, pin->ino))
-        return count_find(front, pin->ino) && env_now_ns() < pin->since_ns + LOST_NS; /* I3 */
+        return is_found(front, pin->ino) ||
+               (count_find(front, pin->ino) && env_now_ns() < pin->since_ns + LOST_NS); /* I3 */
     pin->is_dropped = pin->is_dropped || drop_directory(front, pin->ino);
     return true;
 }
@@ -323,13 +374,16 @@ static may_yield void serve_removed(void *context, struct slice inos)
     while (any_request(front, is_earlier_lookup, came_ns) &&
            waitq_wait(&front->idle, came_ns + LOOKUPS_NS) == 0)
         continue;
-    count = keep_known(front, used.inos, count);
-    fuse_prune(front, used.inos, count);
+    const uint32_t found = pass_finders(front, came_ns, used.inos, count);
+    uint64_t *others = used.inos + found;
+    count = keep_known(front, others, count - found);
+    fuse_prune(front, others, count);
     const uint64_t end_ns = env_now_ns() + FORGET_NS;
     do
-        count = keep_known(front, used.inos, count);
+        count = keep_known(front, others, count);
     while (count > 0 && waitq_wait(&front->pins.forgot, end_ns) == 0);
-    (void)gather_each(count, (struct gather_width){"fuse-pin", PINS_AT_ONCE}, pin_one, &used);
+    (void)gather_each(found + count, (struct gather_width){"fuse-pin", PINS_AT_ONCE}, pin_one,
+                      &used);
     mem_free(used.inos);
 }
 
@@ -338,6 +392,7 @@ void fuse_pins_init(struct fuse_front *front)
     htable_init(&front->pins.counts);
     waitq_init(&front->pins.forgot);
     waitq_init(&front->pins.pinned);
+    list_init(&front->pins.finders);
     list_init(&front->pins.pins);
     list_init(&front->pins.unvisited);
     htable_init(&front->pins.by_ino);

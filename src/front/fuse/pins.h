@@ -13,6 +13,7 @@ struct fuse_front;
 struct fuse_pins {
     struct htable counts; /* of answers that the kernel has not forgotten, by node */
     struct waitq forgot;  /* a count has gone, or the last pin */
+    struct list finders;  /* struct fuse_finder */
     struct list pins;
     struct htable by_ino;  /* the same */
     struct waitq pinned;   /* there is a new one */
@@ -21,10 +22,22 @@ struct fuse_pins {
     bool visits;           /* a fiber works through that list */
 };
 
+/* A LOOKUP, until it has answered (I2). */
+struct fuse_finder {
+    struct list link;
+    uint64_t begun_ns;
+    uint64_t ino;   /* that it has found; 0: none yet */
+    bool is_passed; /* by a server's message, since it has asked last */
+};
+
 void fuse_pins_init(struct fuse_front *front);
 /* INIT is answered, and the handles of an earlier daemon are back. Servers tell of removed inodes
  * from now on, if the mount has FUSE_FEATURE_PINS. */
 void fuse_pins_start(struct fuse_front *front);
+/* A LOOKUP begins. End with list_remove of the link. */
+void fuse_pins_finds(struct fuse_front *front, struct fuse_finder *finder);
+/* It has found this inode. False: it has to ask again, since the inode may be gone. */
+must_check bool fuse_pins_found(struct fuse_finder *finder, uint64_t ino);
 /* An answer about a name is about to give the kernel this node. */
 void fuse_pins_told(struct fuse_front *front, uint64_t node);
 /* The kernel has forgotten so many of these answers. */

@@ -403,6 +403,37 @@ static void lookup_that_hangs_is_passed(void **state)
     assert_int_not_equal(kernel.awaited, 0);
 }
 
+/* I2. The first answer is from before the removal. */
+static void passed_lookup_begins_anew(void **state)
+{
+    const uint64_t ino = make_unknown("file");
+    fake.faults[RPC_LOOKUP] = (struct fake_fault){.count = UINT32_MAX, .error = -ERR_BUSY};
+    begin_call(FUSE_LOOKUP, CFS_ROOT_INO, (struct slice){0}, "file");
+    sim_run_for(fake.sim, 5 * NS_PER_MS);
+    begin_notice(&ino, 1);
+    assert_int_equal(end_notice(), 0);
+    fake.faults[RPC_LOOKUP] = (struct fake_fault){.skip = 1, .count = 1, .error = -ENOENT};
+    run_until(is_answered);
+    assert_int_equal(kernel.error, -ENOENT);
+}
+
+/* I2. It has found the inode, and waits until the kernel has dropped old pages. */
+static void passed_lookup_pins_what_it_has(void **state)
+{
+    const uint64_t ino = make_unknown("file");
+    static struct fuse_drop drop;
+    fuse_drop_begins(&front, &drop, ino);
+    kernel.uses = true;
+    begin_call(FUSE_LOOKUP, CFS_ROOT_INO, (struct slice){0}, "file");
+    sim_run_for(fake.sim, 5 * NS_PER_MS);
+    assert_int_equal(tell(ino), 1);
+    expect_pins_after(SOON_NS, 1);
+    assert_int_not_equal(kernel.awaited, 0);
+    fuse_drop_ends(&front, &drop);
+    expect_pins_after(SWEPT_NS, 1);
+    assert_int_equal(kernel.node, ino);
+}
+
 /* I3 */
 static void lost_answer_pins_for_a_while(void **state)
 {
@@ -567,6 +598,8 @@ int main(void)
         SCENE(late_forget_leaves_a_count),
         SCENE(lookup_under_way_ends_first),
         SCENE(lookup_that_hangs_is_passed),
+        SCENE(passed_lookup_begins_anew),
+        SCENE(passed_lookup_pins_what_it_has),
         SCENE(lost_answer_pins_for_a_while),
         SCENE(cached_names_keep_no_directory),
         SCENE(later_names_keep_no_directory),
