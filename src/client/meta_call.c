@@ -286,7 +286,10 @@ static may_yield int call_servers(struct client *client, struct meta_call *meta,
         meta->call.age_ns = &meta->req.age_ns;
         meta->call.happened_ns = asked_ns - meta->req.age_ns;
     }
+    const uint32_t pins = pins_flag(client, meta->type); /* no kept call has it */
+    meta->req.flags |= pins;
     int result = call_shards(client, meta, kept);
+    meta->req.flags &= ~pins;
     if (slot && meta->call.forgotten && says_undone(result))
         result = client_call_forgotten(&meta->call);
     bool acknowledged = result >= 0;
@@ -294,6 +297,8 @@ static may_yield int call_servers(struct client *client, struct meta_call *meta,
         result = unpack_reply(meta);
     if (result == 0 && (meta->req.flags & META_LEASE))
         client->lessors[meta->call.answered_by_group] = meta->call.ino;
+    if (result == 0 && meta->type == RPC_MKDIR)
+        pins_made_dir(client, meta);
     if (result == 0 && meta->rep.flush_ms > 0)
         client_flush_ahead(client, meta->rep.flush_ms * NS_PER_MS);
     if (slot) {

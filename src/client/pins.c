@@ -5,8 +5,9 @@
  * cut off itself (N7). So does one that has restarted. We may not notice a restart, but its groups
  * have new epochs then.
  *
- * Limits. A new mount serves programs before its first PINNER has arrived. A server tells it of no
- * removal until then. To wait for all servers would delay each start while one of them is down. */
+ * Nobody waits for PINNER, since that would delay each start while a server is down. Instead,
+ * requests that can give inodes say the same (N8). A new directory may be of another server. Its
+ * name gets no lease until that one has answered PINNER, so the kernel asks before it uses it. */
 #include "client/client_internal.h"
 
 #include <string.h>
@@ -108,6 +109,41 @@ void pins_tell_again(struct client *client, const struct net_addr *addr)
             fiber_spawn("client-pinner", tell_fiber, primary);
         }
     }
+}
+
+static bool gives_inodes(enum rpc_type type)
+{
+    switch ((int)type) {
+    case RPC_LOOKUP:
+    case RPC_GETATTR:
+    case RPC_WALK:
+    case RPC_READDIR:
+    case RPC_CREATE:
+    case RPC_TMPFILE:
+    case RPC_MKNOD:
+    case RPC_MKDIR:
+    case RPC_SYMLINK:
+    case RPC_DELEGATE:
+        return true;
+    default:
+        return false;
+    }
+}
+
+uint32_t pins_flag(const struct client *client, enum rpc_type type)
+{
+    return client->pins && !client->pins->leaves && gives_inodes(type) ? META_PINS : 0;
+}
+
+void pins_made_dir(const struct client *client, struct meta_call *meta)
+{
+    const struct map_view *view = map_client_view(client->map);
+    if (!client->pins || !view)
+        return;
+    const uint32_t node = map_view_of_ino(view, meta->rep.attr.ino)->primary;
+    const struct primary *primary = &client->pins->primaries[node <= MAP_NODES_MAX ? node : 0];
+    if (node != meta->call.answered_by_node && (primary->told == 0 || primary->is_telling))
+        meta->rep.attr.flags &= ~(uint32_t)ATTR_NAME_LEASED;
 }
 
 void client_on_removed(struct client *client, client_removed_fn fn, void *context)

@@ -163,6 +163,7 @@ enum wire_meta_flags {
     META_AS_OWNER = 1 << 24,  /* changes of attributes, removals of names: meta_cred.as_owner */
     META_DISARMS = 2,         /* SETATTR: mode only says which set-id bits may stay */
     META_INSIDE = 1 << 27,    /* GROW: the bytes were written below the end of the file */
+    META_PINS = 1 << 27,      /* verbs that give inodes: this also counts as PINNER (meta/pins.c) */
     META_YIELDS = 1 << 28,    /* rather -ERR_CROSSED than two clients that wait for each other */
     META_ASK = 1 << 26,       /* did this request happen? If not, it does not now: -ERR_CANCELED */
     META_KILL_SGID = 1 << 30, /* SETXATTR of META_ACL_ACCESS: clear the set-group-id bit */

@@ -678,6 +678,8 @@ static may_yield int check_volume(struct meta_op *op, const struct meta_verb *ve
 
 static may_yield int run(struct meta_op *op, const struct meta_verb *verb)
 {
+    if ((op->req->flags & META_PINS) && !op->grows && rpc_session_connected(op->request))
+        pins_meet(op->service, op->req->session, op->request);
     int result = check_place(op, verb);
     if (result == 0)
         result = check_volume(op, verb);

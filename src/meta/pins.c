@@ -23,6 +23,9 @@
  *     that by its end, and tells of the orphans again.
  * N7. A server forgets no pinner while it is cut off, nor in its grace after that. The mount's
  *     other requests may overtake its next PINNER. N5 would refuse them, also the OPEN of a pin.
+ * N8. A server knows a pinner before its kernel gets an inode of that server. A request that can
+ *     give it one says META_PINS, since it may overtake PINNER. Only MKDIR gives an inode of
+ *     another server without a request to that one (client/pins.c).
  *
  * The order of these steps is explored by test/model/pins.pml, but for N3 and N4.
  *
@@ -102,6 +105,16 @@ void pins_session_closed(struct meta_service *service, uint64_t session)
     timer_arm(&pinner->timer, env_now_ns() + META_SESSION_GRACE_NS);
 }
 
+void pins_meet(struct meta_service *service, uint64_t session, const struct rpc_request *request)
+{
+    if (find(service, session) || !rpc_has_session(service->rpc, session))
+        return;
+    struct pinner *pinner = mem_alloc(sizeof *pinner);
+    *pinner = (struct pinner){.service = service, .session = session, .caller = request->caller};
+    timer_init(&pinner->timer, away_too_long);
+    htable_insert(&service->pins.pinners, &pinner->node, hash_u64(session));
+}
+
 void pins_serve(void *context, struct rpc_request *request)
 {
     struct meta_service *service = context;
@@ -109,13 +122,8 @@ void pins_serve(void *context, struct rpc_request *request)
     struct pinner *pinner = find(service, req->session);
     if (pinner)
         pinner_free(pinner);
-    if (!req->leaves && rpc_has_session(service->rpc, req->session)) {
-        pinner = mem_alloc(sizeof *pinner);
-        *pinner =
-            (struct pinner){.service = service, .session = req->session, .caller = request->caller};
-        timer_init(&pinner->timer, away_too_long);
-        htable_insert(&service->pins.pinners, &pinner->node, hash_u64(req->session));
-    }
+    if (!req->leaves)
+        pins_meet(service, req->session, request);
     rpc_reply(request, 0, &(struct wire_pinner_rep){0}, (struct slice){0}, (struct buf_slice){0});
 }
 

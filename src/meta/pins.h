@@ -22,6 +22,8 @@ struct meta_pins {
 
 /* Serve RPC_PINNER. context: the service. */
 void pins_serve(void *context, struct rpc_request *request);
+/* The request says that its session is a pinner. */
+void pins_meet(struct meta_service *service, uint64_t session, const struct rpc_request *request);
 /* The session has lost its last connection. */
 void pins_session_closed(struct meta_service *service, uint64_t session);
 /* Does any mount want to hear of orphans? */

@@ -4,7 +4,7 @@
  * Modelled. One inode loses its last name. Programs of the mounts look it up, have it without an
  * open file, and let it go. A kernel forgets it only when it is pruned. The reaper tells the
  * pinners in a round. A mount registers a pin, and releases it. Another client has the file open
- * (OPENS).
+ * (OPENS). The first PINNER of the mounts is still on its way (NEW_MOUNT).
  * Faults. Every message may be late by any time, and may overtake any other. A kernel may not get
  * the answer to a LOOKUP. A connection breaks (BREAKS). A daemon is replaced (RESTARTS). A mount
  * dies (DEATHS). The next primary knows no pinner and no pin (MOVES). The primary is cut off, and
@@ -14,7 +14,7 @@
  * so if the primary has been cut off and knows that. A cut that begins in a round may go unnoticed,
  * and counts as silence then. A primary's grace outlasts a round.
  * A mount's wait for a LOOKUP may end at any time.
- * Rules. N1, N6, N7, I1, I2 and the grace of a primary keep P1. I3 and the sweep keep P2.
+ * Rules. N1, N6, N7, N8, I1, I2 and the grace of a primary keep P1. I3 and the sweep keep P2.
  *
  * Left out.
  *  - Other inodes and volumes (N3, N4). An orphan waits only for its own round.
@@ -35,6 +35,7 @@
  *  right: MOUNTS=2 SILENCES=1 BREAKS=1 DEATHS=1
  *  right: LOOKUPS=2 BREAKS=1 RESTARTS=1 MOVES=1 CUTS=1
  *  right: SILENCES=1 OPENS=1 BREAKS=1 RESTARTS=1 DEATHS=1 MOVES=2 CUTS=1
+ *  right: NEW_MOUNT=1 BREAKS=1 RESTARTS=1 MOVES=1 CUTS=1
  *  wrong: BUG_SMALL_UNTOLD
  *  wrong: BUG_CLOSED_UNTOLD OPENS=1
  *  wrong: BUG_FIRST_ANSWER_ENDS_ROUND MOUNTS=2
@@ -50,10 +51,7 @@
  *  wrong: BUG_PRUNED_ONCE
  *  wrong: BUG_COUNT_KEEPS_PIN
  *  wrong: BUG_DEAD_KEEPS_PIN DEATHS=1
- *
- * The code itself breaks P1 in one case, so the next line plants nothing. A new mount serves
- * programs before its first PINNER has arrived (docs/limits.md).
- *  wrong: NEW_MOUNT=1 */
+ *  wrong: BUG_LOOKUP_UNMARKED NEW_MOUNT=1 */
 #ifndef MOUNTS
 #define MOUNTS 1
 #endif
@@ -192,7 +190,11 @@ end:
     do
     /* Programs, and the kernel. */
     :: d_step { lookups > 0 && lookup == NONE && inode == NAMED -> lookups--; lookup = DUE }
-    :: d_step { lookup == DUE && REACHES -> lookup = (inode == NAMED -> ANSWERED : NONE) }
+    :: d_step { lookup == DUE && REACHES -> lookup = (inode == NAMED -> ANSWERED : NONE);
+#ifndef BUG_LOOKUP_UNMARKED
+        add(pinners) /* N8 */
+#endif
+        }
     :: d_step { lookup == ANSWERED -> lookup = (IS_PASSED -> DUE : FOUND); passed = 0 }
     :: d_step { lookup == FOUND -> lookup = NONE; count++; cached++; add(used) }
     :: d_step { lookup == FOUND -> lookup = NONE; count++ } /* the answer gets lost */

@@ -62,6 +62,14 @@ void on(struct run *run, uint32_t index, void (*task)(struct mount *mount))
         fiber_sleep(TICK_NS);
 }
 
+/* The mount has yet to notice that its connections are broken. */
+static void stumble(struct mount *mount)
+{
+    (void)client_count_inodes(mount->client); /* it asks all primaries */
+    for (uint32_t i = 0; i < NODES; i++)
+        sim_reset_conns(mount->host, mount->run->cluster.members[i].sim_node);
+}
+
 void begin(struct mount *mount)
 {
     struct run *run = mount->run;
@@ -77,6 +85,8 @@ void begin(struct mount *mount)
         CHECK(client_getattr(mount->client, &root, CFS_ROOT_INO, &attr));
         fiber_sleep(mount->late_ns);
     }
+    if (mount->stumbles)
+        stumble(mount);
     client_on_removed(mount->client, removed, mount);
     fiber_sleep(10 * TICK_NS); /* nobody can wait for PINNER */
 }

@@ -46,6 +46,7 @@ struct mount {
     uint64_t late_ns;       /* its adapter is set so long after its start */
     uint32_t messages;
     uint32_t longest; /* of them, in inodes */
+    bool stumbles;    /* its first PINNER is lost with the connections */
     bool dawdles;     /* the adapter does not go on */
     void (*task)(struct mount *mount);
 };

@@ -267,6 +267,50 @@ static void cut_for_long(struct run *run)
     see_out(run);
 }
 
+static void look_all_up(struct mount *mount)
+{
+    struct run *run = mount->run;
+    for (struct item *item = first(run); item < end(run); item++) {
+        const struct slice name = place_in_root(item->name).name;
+        CHECK(client_lookup(mount->client, &root, item->dir, name, &(struct wire_attr){0}));
+    }
+}
+
+/* N8 */
+static void new_mount(struct run *run)
+{
+    make_kinds(run, CFS_ROOT_INO);
+    run->mounts[0].stumbles = true;
+    on(run, 0, begin);
+    on(run, 0, look_all_up);
+    remove_all(run);
+    see_out(run);
+}
+
+/* A kernel gives its programs a directory without asking, if it may keep the name. */
+static void make_dirs(struct mount *mount)
+{
+    struct run *run = mount->run;
+    for (uint32_t i = 0; i < 12; i++) {
+        struct item *item = item_add(run, CFS_ROOT_INO, DIRECTORY);
+        const struct client_place place = place_in_root(item->name);
+        struct wire_attr attr = {0};
+        CHECK(client_mknod(mount->client, &root, &place, S_IFDIR | 0755, 0, &attr));
+        item_known(run, item, attr.ino);
+        item->wanted[0] = attr.flags & ATTR_NAME_LEASED;
+    }
+}
+
+/* N8. Other servers than the one that is asked get these. */
+static void new_mount_makes(struct run *run)
+{
+    run->mounts[0].stumbles = true;
+    on(run, 0, begin);
+    on(run, 0, make_dirs);
+    remove_all(run);
+    see_out(run);
+}
+
 /* Its process dies in a round. The next one has no adapter at first. */
 static void replaced(struct run *run)
 {
@@ -587,6 +631,8 @@ static const struct scene scenes[] = {
     {.name = "revoked", .play = revoked},
     {.name = "cut", .play = cut},
     {.name = "cut for long", .play = cut_for_long},
+    {.name = "new mount", .play = new_mount},
+    {.name = "new mount makes", .play = new_mount_makes},
     {.name = "replaced", .play = replaced},
     {.name = "silent", .play = silent},
     {.name = "crash", .play = server_goes, .fault = CRASH},
