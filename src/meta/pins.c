@@ -19,8 +19,8 @@
  * N4. Rounds begin the further apart, the more pinners there are. None waits for an earlier one.
  * N5. Only pinners and servers find an orphan that is being told of, or was. Other clients may have
  *     old names, and need ESTALE to look them up again (orphan_is_gone).
- * N6. A round waits for the term of a node's lease. So a primary that was cut off all along knows
- *     that by its end, and tells of the orphans again.
+ * N6. A round waits for the term of a node's lease. The term begins anew after a gap between the
+ *     node's heartbeats. If its lease runs out, the round ends, and the orphans are told of again.
  * N7. A server forgets no pinner while it is cut off, nor in its grace after that. The mount's
  *     other requests may overtake its next PINNER. N5 would refuse them, also the OPEN of a pin.
  * N8. A server knows a pinner before its kernel gets an inode of that server. A request that can
@@ -33,9 +33,10 @@
  * connection, or when a group has a new epoch. The reaper gives it as much time as for open files.
  * The next primary tells of the same orphans again.
  *
- * Limits. An orphan waits for PAUSE_MAX_NS and that term at most. That is less than a
+ * Limits. An orphan waits for PAUSE_MAX_NS and that term. That is less than a
  * write at its quota waits for room (steward.c). A mount that is silent for that term loses the
- * inodes of the round. Until its connection ends, all deletions that it hears of are that late. */
+ * inodes of the round. Until its connection ends, all deletions that it hears of are that late.
+ * A server notices no outage that leaves it its heartbeats (map_client_in_touch_ns). */
 #include "meta/pins.h"
 
 #include <string.h>
@@ -44,6 +45,7 @@
 #include "base/mem.h"
 #include "base/plant.h"
 #include "map/rights.h"
+#include "map/touch.h"
 #include "meta/orphan.h"
 
 #define TERM_NS         MAP_LEASE_NS     /* N6 */
@@ -150,7 +152,7 @@ struct notice {
 
 struct round {
     struct meta_service *service;
-    uint64_t deadline_ns;
+    uint64_t began_ns;
     struct notice *notices;
     uint32_t notice_count;
     uint32_t open; /* notices that are not over */
@@ -178,22 +180,34 @@ static void notice_end(struct notice *notice)
         waitq_wake_all(&notice->round->over);
 }
 
-/* A mount whose process is being replaced is told again. */
+/* A mount whose process is being replaced is told again. So is a silent one, if its term has begun
+ * anew. */
 static void answered(struct rpc_async *async)
 {
     struct notice *notice = container_of(async, struct notice, async);
-    const bool is_away = async->call.status == -ERR_CONN_LOST || async->call.status == -ERR_BUSY;
+    const int status = async->call.status;
+    const bool is_away =
+        status == -ERR_CONN_LOST || status == -ERR_BUSY || status == -ERR_TIMED_OUT;
     rpc_call_fini(&async->call);
     notice->state = NOTICE_DUE;
     if (!is_away || PLANT(META_PINNER_ONCE))
         notice_end(notice);
 }
 
+/* N6. When a mount counts as silent that has not answered since then. */
+static uint64_t term_end_ns(const struct meta_service *service, uint64_t since_ns)
+{
+    const bool has_lease = group_regained_ns(service->host) != UINT64_MAX;
+    const uint64_t in_touch_ns = MIN(map_client_in_touch_ns(service->map), env_now_ns());
+    return MAX(since_ns, has_lease ? in_touch_ns : 0) + TERM_NS;
+}
+
 static bool is_awaited(const struct round *round, const struct pinner *pinner)
 {
-    return pinner && env_now_ns() < round->deadline_ns &&
-           (rpc_has_session(round->service->rpc, pinner->session) ||
-            env_now_ns() < pinner->closed_ns + TERM_NS);
+    const struct meta_service *service = round->service;
+    return pinner && env_now_ns() < term_end_ns(service, round->began_ns) &&
+           (rpc_has_session(service->rpc, pinner->session) ||
+            env_now_ns() < term_end_ns(service, pinner->closed_ns));
 }
 
 /* inos: room for those of the round. */
@@ -216,7 +230,7 @@ static void notice_send(struct notice *notice, uint64_t *inos)
         .call = {.type = RPC_REMOVED,
                  .body = &req,
                  .tail = {slice_of(inos, count * sizeof *inos)},
-                 .deadline_ns = round->deadline_ns},
+                 .deadline_ns = term_end_ns(round->service, round->began_ns)},
     };
     rpc_send_session(round->service->rpc, notice->session, &notice->async);
 }
@@ -274,7 +288,7 @@ static may_yield void round_begin(struct round *round)
     for (uint32_t i = 0; has_limits && i < round->count; i++)
         read_volume(&round->removed[i]);
     round->open = round->notice_count;
-    round->deadline_ns = env_now_ns() + TERM_NS;
+    round->began_ns = env_now_ns();
 }
 
 static may_yield void round_fiber(void *arg)

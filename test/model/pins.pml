@@ -10,10 +10,10 @@
  * dies (DEATHS). The next primary knows no pinner and no pin (MOVES). The primary is cut off, and
  * comes back (CUTS).
  * Time. Three waits have an end: a round's term, the grace of a session, and that of a primary. A
- * mount is *silent* once it has missed one of them (SILENCES). A round or a session does not make it
- * so if the primary has been cut off and knows that. A cut that begins in a round may go unnoticed,
- * and counts as silence then. A primary's grace outlasts a round.
- * A mount's wait for a LOOKUP may end at any time.
+ * mount is *silent* once it has missed one of them (SILENCES). A round or a session does not make
+ * it so if the primary has been cut off and knows that. A cut counts from when it has made a gap
+ * between heartbeats. Until then messages are late. A primary's grace outlasts a round. A mount's
+ * wait for a LOOKUP may end at any time.
  * Rules. N1, N6, N7, N8, I1, I2 and the grace of a primary keep P1. I3 and the sweep keep P2.
  *
  * Left out.
@@ -46,6 +46,7 @@
  *  wrong: BUG_KERNEL_UNASKED RESTARTS=1
  *  wrong: BUG_NO_GRACE MOVES=1
  *  wrong: BUG_EPOCH_UNSEEN MOVES=1
+ *  wrong: BUG_TERM_ENDS_IN_CUT CUTS=1
  *  wrong: BUG_TOLD_THOUGH_CUT_OFF CUTS=1
  *  wrong: BUG_PINNER_FORGOTTEN CUTS=1
  *  wrong: BUG_PRUNED_ONCE
@@ -106,7 +107,7 @@ byte delivered;       /* notices that the mount serves */
 /* The network. */
 byte connected = ALL;
 byte outdated;        /* the mount's map names the last primary */
-bit cut, cut_all_round;
+bit cut;
 
 /* The mounts. */
 byte must_say = (NEW_MOUNT -> ALL : 0); /* PINNER is on its way */
@@ -156,6 +157,11 @@ byte breaks = BREAKS, restarts = RESTARTS, deaths = DEATHS, moves = MOVES, cuts 
 #define EXCUSED (cut && grace) /* N7. A mount that stays away after the cut is silent. */
 #endif
 #define MAY_MISS (SILENCES || has(dead))
+#ifdef BUG_TERM_ENDS_IN_CUT
+#define TERM_ENDS (cut || MAY_MISS)
+#else
+#define TERM_ENDS (!cut && MAY_MISS) /* N6 */
+#endif
 
 inline prune() { if :: !has(used) -> forgets = forgets + cached; cached = 0 :: else fi }
 
@@ -230,10 +236,10 @@ end:
         fi }
     :: d_step { has(released) && REACHES -> remove(released) }
 
-    /* The round gives up (is_awaited). A primary that was cut off all along knows that (N6). */
+    /* The round gives up (is_awaited). */
     :: d_step { has(notices) && !has(pinners) && !has(delivered) -> notice_end() }
-    :: d_step { has(notices) && (grace || (MAY_MISS && !cut_all_round)) ->
-        if :: !grace -> add(silent) :: else fi;
+    :: d_step { has(notices) && (grace || TERM_ENDS) ->
+        if :: !grace && !cut -> add(silent) :: else fi;
         notice_end() }
 
     /* session_expired, and away_too_long. A cut counts as the mount's absence for the first. */
@@ -285,9 +291,9 @@ end:
     :: d_step { inode == ORPHAN && !grace && !in_round && !IS_OPEN -> /* take_on */
         if
         :: told || !pinners -> inode = GONE
-        :: else -> in_round = 1; has_ticket = 1; notices = pinners; cut_all_round = cut
+        :: else -> in_round = 1; has_ticket = 1; notices = pinners
         fi }
-    :: d_step { in_round && !notices -> in_round = 0; cut_all_round = 0; /* orphan_told */
+    :: d_step { in_round && !notices -> in_round = 0; /* orphan_told */
 #ifdef BUG_TOLD_THOUGH_CUT_OFF
         told = 1
 #else
@@ -299,8 +305,8 @@ end:
 
     :: d_step { cuts > 0 && !cut -> cuts--; cut = 1 }
     :: d_step { cut && !grace -> grace = 1 } /* its lease runs out */
-    :: d_step { cut -> cut = 0; cut_all_round = 0 }
-    :: d_step { moves > 0 -> moves--; outdated = ALL; cut = 0; cut_all_round = 0;
+    :: d_step { cut -> cut = 0 }
+    :: d_step { moves > 0 -> moves--; outdated = ALL; cut = 0;
         pinners = 0; registered = 0; released = 0; notices = 0; delivered = 0;
         in_round = 0; has_ticket = 0; told = 0;
 #ifndef BUG_NO_GRACE

@@ -442,6 +442,29 @@ static void network_fails(struct run *run)
     }
 }
 
+/* N6. The primary is cut off in a round, and mostly keeps its lease. The mount needs less than a
+ * term after that. */
+static void short_outage(struct run *run)
+{
+    struct mount *mount = &run->mounts[0];
+    begin_all(run);
+    for (uint32_t turn = 0; turn < 4; turn++) {
+        struct sim_node *server = run->cluster.members[primary(run)].sim_node;
+        run->first = run->count;
+        make(run, CFS_ROOT_INO, SMALL)->wanted[0] = mount->dawdles = true;
+        fiber_sleep(sim_random_u64(run->cluster.sim) % NS_PER_S);
+        mount->messages = 0;
+        remove_all(run);
+        AWAIT(mount->messages > 0, SOON_NS);
+        sim_isolate(server, true);
+        fiber_sleep(TERM_NS / 2);
+        sim_isolate(server, false);
+        fiber_sleep(TERM_NS - SOON_NS);
+        mount->dawdles = false;
+        see_out(run);
+    }
+}
+
 /* N7. An inode is pinned. Then the network fails for longer than a session lasts, and the mount
  * comes back last. Its requests race with its PINNER, so that happens several times. */
 static void pinned_outage(struct run *run)
@@ -640,6 +663,7 @@ static const struct scene scenes[] = {
     {.name = "restart", .play = server_goes, .fault = RESTART},
     {.name = "handover", .play = server_goes, .fault = HAND_OVER},
     {.name = "network fails", .play = network_fails},
+    {.name = "short outage", .play = short_outage},
     {.name = "pinned outage", .play = pinned_outage},
     {.name = "split", .play = split},
     {.name = "trash", .play = trash},
