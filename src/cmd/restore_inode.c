@@ -112,6 +112,28 @@ static may_yield int copy_piece(const struct pair *pair, uint64_t offset, uint32
     return result < 0 ? result : 1;
 }
 
+static may_yield int same_bytes(struct file_job *job, uint64_t past, uint64_t ino, uint64_t size)
+{
+    struct client_cred reads = job->cred;
+    struct pair pair = {0};
+    int same = 1;
+    reads.access = META_READS;
+    int result = client_open(job->client, &reads, past, &pair.past);
+    if (result == 0)
+        result = client_open(job->client, &reads, ino, &pair.file);
+    pair.was = mem_alloc(PIECE_BYTES);
+    pair.is = mem_alloc(PIECE_BYTES);
+    for (uint64_t at = 0; at < size && result == 0 && same == 1; at += PIECE_BYTES)
+        same = compare_piece(&pair, at, (uint32_t)MIN(size - at, (uint64_t)PIECE_BYTES));
+    mem_free(pair.was);
+    mem_free(pair.is);
+    if (pair.past)
+        (void)client_release(pair.past); /* both were only read */
+    if (pair.file)
+        (void)client_release(pair.file);
+    return result < 0 ? result : same;
+}
+
 static may_yield int copy_bytes(struct file_job *job, const struct wire_attr *was,
                                 const struct wire_attr *is, struct pair *pair)
 {
@@ -396,28 +418,6 @@ static may_yield int same_xattrs(struct file_job *job, uint64_t past, uint64_t i
     mem_free(was.names);
     mem_free(is.names);
     mem_free(value.data);
-    return result < 0 ? result : same;
-}
-
-static may_yield int same_bytes(struct file_job *job, uint64_t past, uint64_t ino, uint64_t size)
-{
-    struct client_cred reads = job->cred;
-    struct pair pair = {0};
-    int same = 1;
-    reads.access = META_READS;
-    int result = client_open(job->client, &reads, past, &pair.past);
-    if (result == 0)
-        result = client_open(job->client, &reads, ino, &pair.file);
-    pair.was = mem_alloc(PIECE_BYTES);
-    pair.is = mem_alloc(PIECE_BYTES);
-    for (uint64_t at = 0; at < size && result == 0 && same == 1; at += PIECE_BYTES)
-        same = compare_piece(&pair, at, (uint32_t)MIN(size - at, (uint64_t)PIECE_BYTES));
-    mem_free(pair.was);
-    mem_free(pair.is);
-    if (pair.past)
-        (void)client_release(pair.past); /* both were only read */
-    if (pair.file)
-        (void)client_release(pair.file);
     return result < 0 ? result : same;
 }
 
