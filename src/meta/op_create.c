@@ -97,6 +97,8 @@ may_yield int op_tmpfile(struct meta_op *op, struct meta_txn *txn)
     if (!(op->req->flags & META_OPEN))
         return -ERR_CORRUPT_WIRE; /* nobody could ever reach it */
     int result = op_lock_dir(op, txn, NULL, &dir);
+    if (result == -ENOENT)
+        return -EPERM; /* so ext4 says of a removed directory */
     if (result == 0)
         result = op_make_inode(op, txn, dir, S_IFREG | (op->req->mode & 07777), &inode);
     if (result == 0)

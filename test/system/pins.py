@@ -82,6 +82,7 @@ def others(census, here, there):
     check([(os.fstat(fd).st_nlink, os.fstat(fd).st_mode & 0o777) for fd in held] == [(0, 0o705), (0, 0o777), (0, 0o604)], "their last modes")
     check(os.getxattr(again(folder), "user.kept") == b"yes", "a removed directory has its extended attributes")
     check(outcome(lambda: os.mkdir("new", dir_fd=folder)) == "ENOENT" and os.listdir(again(folder)) == [], "it stays empty")
+    check(outcome(lambda: os.open(".", os.O_TMPFILE | os.O_RDWR, dir_fd=folder)) == "EPERM", "O_TMPFILE in it, as on ext4")
     check(os.readlink("", dir_fd=link) == "far/away", "a removed link has its target")
     for fd in held:
         os.close(fd)
