@@ -1,8 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 /* Goal: a file that runs on one client is not written to on another, and one that is open for
  * writing there is not run: ETXTBSY. A close counts at once (meta/op_open.c).
- * Method: two clients without a kernel open one file in each order. Gateways, which do
- * not say META_BY_PROGRAM, neither hinder nor are hindered. Then they open it at nearly the same
+ * Method: two clients without a kernel open one file in each order. Clients that do
+ * not say META_BY_PROGRAM neither hinder nor are hindered. Then they open it at nearly the same
  * moment. Last, a third client has the file running, and dies, or is slow to find a new primary.
  * Virtual time; arguments: seeds. */
 #include <errno.h>

@@ -5,6 +5,8 @@ import contextlib
 import fcntl
 import itertools
 import os
+import shutil
+import subprocess
 import time
 
 import cluster
@@ -54,6 +56,24 @@ def coherence(lab):
     expect(fourth.at(top, op.SAVEFH(), op.RENAME("file", "new")))
     same(third.find(top, "new"), fh, "a name that the other gateway made")
     expect(third.LOOKUP(top, "file"), "NOENT")
+
+
+def running(lab):
+    """Nobody writes to a program that runs on a mount. It runs as soon as its writer has committed, or closed."""
+    path, third, fourth = lab.folder("running") + "/cat", lab.gateways[1].v3(), lab.gateways[2].v4(2)
+    top, program = third.mount("/data/running"), contents(shutil.which("cat"))
+    fh = third.create(top, "cat")
+    os.chmod(path, 0o755)
+    expect(third.write(fh, 0, program, UNSTABLE))
+    expect(third.COMMIT(fh, 0, 0))
+    with subprocess.Popen([path], stdin=subprocess.PIPE):
+        expect(third.write(fh, 0, program[:4]), "IO")  # so Linux's server says ETXTBSY
+        expect(third.SETATTR(fh, sattr(size=0), None), "IO")
+        check(third.read(fh) == program, "the program, for a reader")
+    file = fourth.open(top, "cat", WRITE)
+    same(cluster.outcome(lambda: subprocess.run([path, os.devnull], check=True)), "ETXTBSY", "a program that is open")
+    fourth.close(file)
+    subprocess.run([path, os.devnull], check=True)
 
 
 def delegated(client, top, name):
@@ -441,7 +461,7 @@ def test():
     lab.gateway(1)
     lab.gateway(2)
     lab.gateway(3, "--lease", f"{SHORT_LEASE_S}s")
-    lab.run(coherence, (recalls, 0), (recalls, 1), granting, locks, many_ranges, waiting, cancelling, rebooting,
+    lab.run(coherence, running, (recalls, 0), (recalls, 1), granting, locks, many_ranges, waiting, cancelling, rebooting,
             losing, idle, trunking, keeping, expiring, renaming, outage)
 
 

@@ -18,6 +18,8 @@
  *     for a commit that comes while it is being closed.
  * O4. A file for writing is in the table before delegations are recalled, and none is granted while
  *     it is there.
+ * O5. A file for writing keeps mounts from running it, and the other way round (ETXTBSY). One that
+ *     only waits for further calls is closed when a mount asks.
  *
  * Limits. Share reservations hold within this gateway. */
 #include "front/nfs/file.h"
@@ -166,6 +168,21 @@ void files_drop(struct nfs_gateway *gateway, uint64_t ino)
     }
 }
 
+/* O5 */
+bool files_close_idle(void *context, const struct client_closing *closing)
+{
+    struct nfs_gateway *gateway = context;
+    const struct nfs_file *file;
+    files_drop(gateway, closing->ino);
+    for_each_file(file, gateway, closing->ino)
+    {
+        if ((file->access & NFS_WRITES) && file->refs > 0)
+            return true;
+    }
+    fiber_sleep_until(closing->deadline_ns);
+    return false;
+}
+
 bool files_any(const struct nfs_gateway *gateway)
 {
     return gateway->files->all.count > 0;
@@ -227,7 +244,7 @@ static may_yield int open_as(struct nfs_call *call, struct nfs_file *file, uint3
     struct client_cred cred = call->cred;
     struct wire_attr attr;
     cred.access = (file->access & NFS_READS ? META_READS : 0) |
-                  (file->access & NFS_WRITES ? META_WRITES : 0) | more;
+                  (file->access & NFS_WRITES ? META_WRITES | META_BY_PROGRAM : 0) | more;
     int result = client_open(client, &cred, file->node.ino, &file->open);
     cred.access = META_EXECS;
     if (result == -EACCES && file->access == NFS_READS)
@@ -298,12 +315,14 @@ int nfs_file_create(struct nfs_call *call, const struct nfs_node *dir, struct sl
                     uint32_t mode, bool shared, struct nfs_file **ret_file)
 {
     const struct client_place place = {dir->ino, name};
+    struct client_cred cred = call->cred;
     struct client_file *open;
     struct wire_attr attr;
     if (!has_room(call->gateway, 0))
         return -ENFILE;
+    cred.access = META_READS | META_WRITES | META_BY_PROGRAM;
     const int result =
-        client_create(dir->export->client, &call->cred, &place, S_IFREG | mode, true, &open);
+        client_create(dir->export->client, &cred, &place, S_IFREG | mode, true, &open);
     if (result < 0)
         return result;
     client_file_attr(open, &attr);

@@ -4,6 +4,7 @@
 
 /* Files that the gateway has open, and their bytes (theory in file.c). Errors are the client's. */
 
+#include "client/client_adapter.h"
 #include "front/nfs/export.h"
 
 enum { NFS_READS = 1, NFS_WRITES = 2 }; /* as NFS 4 and NLM number them */
@@ -42,6 +43,8 @@ void nfs_file_put(struct nfs_file *file); /* NULL is fine */
 bool files_write(const struct nfs_gateway *gateway, uint64_t ino);
 /* The inode has lost a name: close what only waits for further calls. */
 void files_drop(struct nfs_gateway *gateway, uint64_t ino);
+/* For client_on_closes: a mount wants to run the file. context: the gateway. */
+may_yield bool files_close_idle(void *context, const struct client_closing *closing);
 bool files_any(const struct nfs_gateway *gateway);
 
 /* At most NFS_IO_MAX bytes. End ret_data with client_data_fini. */

@@ -73,6 +73,7 @@ void nfs_add_export(struct nfs_gateway *gateway, uint64_t key, const char *secre
     memcpy(&export->signs, &signs, sizeof export->signs);
     list_push_back(&gateway->exports, &export->link);
     client_on_forget(client, delegations_forget, gateway);
+    client_on_closes(client, files_close_idle);
     client_ignore_reads(client); /* a delegation for reading promises no time of access */
 }
 
