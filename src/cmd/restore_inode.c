@@ -159,12 +159,28 @@ static may_yield int open_to_write(struct file_job *job, uint64_t ino,
                                    struct client_file **ret_file)
 {
     const struct client_setattr set = {.valid = META_SET_MODE, .mode = 0600};
+    struct client_cred cred = job->cred;
     struct wire_attr attr;
-    int result = client_open(job->client, &job->cred, ino, ret_file);
+    cred.access = META_READS | META_WRITES | META_BY_PROGRAM;
+    int result = client_open(job->client, &cred, ino, ret_file);
     if (result != -EACCES)
         return result;
     result = client_setattr(job->client, &job->cred, ino, &set, &attr);
-    return result < 0 ? result : client_open(job->client, &job->cred, ino, ret_file);
+    return result < 0 ? result : client_open(job->client, &cred, ino, ret_file);
+}
+
+/* A program runs the file. That is no error if it has the old bytes. Else it gets back its mode,
+ * which may have been changed for the restore. */
+static may_yield int leave_running(struct file_job *job, const struct wire_attr *was,
+                                   const struct wire_attr *is)
+{
+    const struct client_setattr set = {.valid = META_SET_MODE, .mode = is->mode & 07777};
+    struct wire_attr attr;
+    int result = was->size == is->size ? same_bytes(job, was->ino, is->ino, was->size) : 0;
+    if (result != 0)
+        return MIN(result, 0);
+    result = client_setattr(job->client, &job->cred, is->ino, &set, &attr);
+    return result < 0 ? result : -ETXTBSY;
 }
 
 static may_yield int restore_bytes(struct file_job *job, const struct wire_attr *was,
@@ -185,7 +201,7 @@ static may_yield int restore_bytes(struct file_job *job, const struct wire_attr 
         result = result < 0 || closed == 0 ? result : closed;
     }
     (void)client_release(pair.past); /* only read */
-    return result;
+    return result == -ETXTBSY ? leave_running(job, was, is) : result;
 }
 
 /* ---- extended attributes, lists among them --------------------------------------------------- */

@@ -31,7 +31,7 @@
  * Failures. It ends at the first error, and can be repeated: the yard is then one more name that is
  * to go. Who stops it (SIGINT) waits until step 4 is done. So a yard is left only by an error
  * there, or by SIGKILL. It is always in the volume's directory, where `claudefs snapshot ls` finds
- * it.
+ * it. A program that runs gets no other bytes: that is an error, too (ETXTBSY).
  *
  * Limits. Programs see ordinary changes, not all at once. Changed files are read as a whole, to
  * find out what differs. Volumes that were made inside since stay. If one of them has the name of
@@ -292,8 +292,10 @@ static may_yield int shrink_file(void *context, uint32_t index)
     if (result < 0 || !S_ISREG(now.mode) || now.size <= was.size)
         return result;
     const struct client_setattr set = {.valid = META_SET_SIZE, .size = was.size};
+    struct client_cred cred = job->cred;
+    cred.access = META_WRITES | META_BY_PROGRAM | META_BY_OWNER;
     result = restore_loosen(job, inode->ino); /* restore_inode sets the flags again */
-    return result < 0 ? result : client_setattr(job->client, &job->cred, inode->ino, &set, &now);
+    return result < 0 ? result : client_setattr(job->client, &cred, inode->ino, &set, &now);
 }
 
 static may_yield int restore_files(struct restore *restore)

@@ -10,7 +10,7 @@ import struct
 import subprocess
 from random import Random
 
-from cluster import CLAUDEFS, Cluster, check, main, note, outcome, put, run, wait_for
+from cluster import CLAUDEFS, Cluster, check, complaint, main, note, outcome, put, run, wait_for
 
 ROUNDS, CHANGES = 4, 60
 ACL = "system.posix_acl_access"
@@ -352,6 +352,27 @@ def full():
     demo.down()
 
 
+def running(demo):
+    """A program that runs gets its mode back, but no other bytes."""
+    path = f"{demo.mnt}/programs/cat"
+    demo.claudefs("volume", "create", "/programs")
+    shutil.copy(shutil.which("cat"), path)
+    for snapshot in "short", "long":
+        demo.claudefs("snapshot", "create", "/programs", snapshot)
+        with open(path, "ab") as file:
+            file.write(b"more")
+    os.truncate(path, os.path.getsize(path) - 4)
+    os.chmod(path, 0o700)
+    with subprocess.Popen([path], stdin=subprocess.PIPE):
+        demo.claudefs("snapshot", "restore", "/programs", "long")
+        before = tree(path)
+        for what in "/programs", "/programs/cat":
+            said = complaint(74, CLAUDEFS, "snapshot", "restore", what, "short", "--dir", demo.dir, env=demo.env)
+            check("busy" in said and tree(path) == before, f"{what}, with a program that runs: {said}")
+    demo.claudefs("snapshot", "restore", "/programs", "short")
+    run("cmp", path, shutil.which("cat"))
+
+
 def test():
     full()
     demo = Cluster()
@@ -368,6 +389,7 @@ def test():
     limits(demo, demo.mnt)
     planted(demo, demo.mnt)
     private(demo, demo.mnt)
+    running(demo)
     refusals(demo, top)
     demo.down()
     note(demo.claudefs("fsck", "--dir", demo.dir).strip().splitlines()[-2])
