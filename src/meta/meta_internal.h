@@ -165,7 +165,10 @@ struct meta_group {
     struct waitq rival_gone;      /* and one has ended */
     struct list notings;          /* reads that wait for their time of access (accessed.c), */
     struct waitq noted;           /* and one has it */
-    struct htable opens;          /* struct meta_open */
+    struct htable opened;         /* inodes that are open (open.c), */
+    struct htable openers;        /* by which sessions, */
+    struct htable opens;          /* and how */
+    struct siphash_key open_key;  /* for the hashes of the last two */
     struct htable writer_recalls; /* struct writer_recall */
     struct htable replays;        /* struct meta_replay */
     struct htable callers;        /* struct meta_caller */

@@ -1,4 +1,12 @@
 /* SPDX-License-Identifier: MIT */
+/* Open files.
+ *
+ * Each rank of a large job opens the same file. So an open, a close and a question about a session
+ * must not look at the other opens of the inode.
+ *
+ *     inode --> an *opener* for each session --> its opens
+ *
+ * Each of the three is found by a hash. The first two count the kinds of access below them. */
 #include "meta/open.h"
 
 #include "base/hash.h"
@@ -18,15 +26,39 @@ struct meta_session {
     uint32_t holds;     /* meta_session_hold */
 };
 
-struct meta_open {
-    struct htable_node node; /* in mg->opens, by inode */
-    struct list link;        /* in session->opens */
+static const uint32_t kinds[] = {META_READS, META_WRITES,     META_EXECS,    META_APPENDS,
+                                 META_PAGES, META_BY_PROGRAM, META_UNWRITTEN};
+
+/* How many opens have each of the kinds. */
+struct tally {
+    uint32_t counts[ARRAY_COUNT(kinds)];
+};
+
+struct opened {
+    struct htable_node node; /* in mg->opened, by inode */
+    struct list openers;
+    struct tally tally;
+};
+
+struct opener {
+    struct htable_node node; /* in mg->openers, by inode and session */
+    struct list link;        /* in opened->openers */
+    struct list opens;
     struct meta_group *mg;
+    struct opened *opened;
     struct meta_session *session;
     uint64_t ino;
+    struct tally tally;
+};
+
+struct meta_open {
+    struct htable_node node; /* in mg->opens, by inode, session and id */
+    struct list link;        /* in session->opens */
+    struct list sibling;     /* in opener->opens */
+    struct opener *opener;
     uint64_t id;
     uint32_t claims;   /* requests that have registered it, and have not failed */
-    uint32_t access;   /* META_READS, META_WRITES, META_EXECS, META_PAGES: */
+    uint32_t access;   /* of kinds; META_PAGES: */
     uint64_t pages_ns; /* as of when */
 };
 
@@ -45,11 +77,35 @@ static void session_free_unused(struct meta_session *session)
     mem_free(session);
 }
 
+static void set_access(struct meta_open *open, uint32_t access)
+{
+    for (uint32_t i = 0; i < ARRAY_COUNT(kinds); i++) {
+        const uint32_t more = (uint32_t)(!!(access & kinds[i]) - !!(open->access & kinds[i]));
+        open->opener->tally.counts[i] += more;
+        open->opener->opened->tally.counts[i] += more;
+    }
+    open->access = access;
+}
+
 static void open_free(struct meta_open *open)
 {
+    struct opener *opener = open->opener;
+    struct opened *opened = opener->opened;
+    struct meta_group *mg = opener->mg;
+    set_access(open, 0);
     list_remove(&open->link);
-    htable_remove(&open->mg->opens, &open->node);
+    list_remove(&open->sibling);
+    htable_remove(&mg->opens, &open->node);
     mem_free(open);
+    if (!list_empty(&opener->opens))
+        return;
+    list_remove(&opener->link);
+    htable_remove(&mg->openers, &opener->node);
+    mem_free(opener);
+    if (!list_empty(&opened->openers))
+        return;
+    htable_remove(&mg->opened, &opened->node);
+    mem_free(opened);
 }
 
 static void session_expired(struct timer *timer)
@@ -59,8 +115,8 @@ static void session_expired(struct timer *timer)
     uint32_t count = 0;
     while ((link = list_pop_front(&session->opens))) {
         struct meta_open *open = list_entry(link, struct meta_open, link);
-        struct meta_group *mg = open->mg;
-        const uint64_t ino = open->ino;
+        struct meta_group *mg = open->opener->mg;
+        const uint64_t ino = open->opener->ino;
         open_free(open);
         orphan_closed(mg, ino);
         range_session_ended(mg, session->id);
@@ -144,13 +200,57 @@ void meta_session_closed(struct meta_service *service, uint64_t id)
         timer_arm(&session->timer, env_now_ns() + META_SESSION_GRACE_NS);
 }
 
+/* Clients choose the numbers, and must not be able to make long chains. */
+static uint64_t hash_of(const struct meta_group *mg, uint64_t ino, uint64_t session, uint64_t id)
+{
+    const uint64_t words[] = {ino, session, id};
+    return siphash(&mg->open_key, words, ARRAY_COUNT(words));
+}
+
+static struct opened *opened_find(const struct meta_group *mg, uint64_t ino)
+{
+    struct htable_node *node = htable_first(&mg->opened, ino);
+    return node ? container_of(node, struct opened, node) : NULL;
+}
+
+static struct opener *opener_find(const struct meta_group *mg, uint64_t ino, uint64_t session)
+{
+    struct htable_node *node = htable_first(&mg->openers, hash_of(mg, ino, session, 0));
+    for (; node; node = htable_next(node)) {
+        struct opener *opener = container_of(node, struct opener, node);
+        if (opener->ino == ino && opener->session->id == session)
+            return opener;
+    }
+    return NULL;
+}
+
+static struct opener *opener_take(struct meta_group *mg, uint64_t ino, uint64_t session)
+{
+    struct opener *opener = opener_find(mg, ino, session);
+    if (opener)
+        return opener;
+    struct opened *opened = opened_find(mg, ino);
+    if (!opened) {
+        opened = mem_zalloc(sizeof *opened);
+        list_init(&opened->openers);
+        htable_insert(&mg->opened, &opened->node, ino);
+    }
+    opener = mem_alloc(sizeof *opener);
+    *opener = (struct opener){
+        .mg = mg, .opened = opened, .session = session_take(mg->service, session), .ino = ino};
+    list_init(&opener->opens);
+    list_push_front(&opened->openers, &opener->link);
+    htable_insert(&mg->openers, &opener->node, hash_of(mg, ino, session, 0));
+    return opener;
+}
+
 static struct meta_open *open_find(const struct meta_group *mg, uint64_t session, uint64_t ino,
                                    uint64_t open_id)
 {
-    struct htable_node *node;
-    for (node = htable_first(&mg->opens, hash_u64(ino)); node; node = htable_next(node)) {
+    struct htable_node *node = htable_first(&mg->opens, hash_of(mg, ino, session, open_id));
+    for (; node; node = htable_next(node)) {
         struct meta_open *open = container_of(node, struct meta_open, node);
-        if (open->ino == ino && open->id == open_id && open->session->id == session)
+        if (open->id == open_id && open->opener->ino == ino && open->opener->session->id == session)
             return open;
     }
     return NULL;
@@ -158,38 +258,35 @@ static struct meta_open *open_find(const struct meta_group *mg, uint64_t session
 
 uint64_t meta_open_add(struct meta_group *mg, const struct meta_opening *opening)
 {
-    uint64_t ino = opening->ino;
+    const uint64_t ino = opening->ino, session = opening->session;
     assert(!mg->dead);
-    struct meta_open *open = opening->id ? open_find(mg, opening->session, ino, opening->id) : NULL;
-    if (open) {
-        open->claims += open->claims < UINT32_MAX;
-        open->access |= opening->access;
-        if (opening->access & META_PAGES)
-            open->pages_ns = env_now_ns();
-        return open->id;
+    struct meta_open *open = opening->id ? open_find(mg, session, ino, opening->id) : NULL;
+    if (!open) {
+        open = mem_zalloc(sizeof *open);
+        open->opener = opener_take(mg, ino, session);
+        open->id = opening->id ? opening->id : random_u64(&mg->random) | 1;
+        open->pages_ns = env_now_ns();
+        list_push_back(&open->opener->session->opens, &open->link);
+        list_push_front(&open->opener->opens, &open->sibling);
+        htable_insert(&mg->opens, &open->node, hash_of(mg, ino, session, open->id));
     }
-    open = mem_zalloc(sizeof *open);
-    open->mg = mg;
-    open->session = session_take(mg->service, opening->session);
-    open->ino = ino;
-    open->id = opening->id ? opening->id : random_u64(&mg->random) | 1;
-    open->claims = 1;
-    open->access = opening->access;
-    open->pages_ns = env_now_ns();
-    list_push_back(&open->session->opens, &open->link);
-    htable_insert(&mg->opens, &open->node, hash_u64(ino));
+    open->claims += open->claims < UINT32_MAX;
+    set_access(open, open->access | opening->access);
+    if (opening->access & META_PAGES)
+        open->pages_ns = env_now_ns();
     return open->id;
 }
 
 /* A mount's kernel keeps its pages for as long as any program has the file open. */
 static void pass_pages_on(const struct meta_open *open)
 {
-    struct htable_node *node = htable_first(&open->mg->opens, hash_u64(open->ino));
-    for (; node && (open->access & META_PAGES); node = htable_next(node)) {
-        struct meta_open *heir = container_of(node, struct meta_open, node);
-        if (heir == open || heir->ino != open->ino || heir->session != open->session)
+    struct meta_open *heir;
+    if (!(open->access & META_PAGES))
+        return;
+    list_for_each (heir, &open->opener->opens, sibling) {
+        if (heir == open)
             continue;
-        heir->access |= META_PAGES;
+        set_access(heir, heir->access | META_PAGES);
         heir->pages_ns = MAX(heir->pages_ns, open->pages_ns);
         return;
     }
@@ -200,7 +297,7 @@ void meta_open_remove(struct meta_group *mg, uint64_t session, uint64_t ino, uin
     struct meta_open *open = open_find(mg, session, ino, open_id);
     if (!open)
         return;
-    struct meta_session *owner = open->session;
+    struct meta_session *owner = open->opener->session;
     pass_pages_on(open);
     open_free(open);
     session_free_unused(owner);
@@ -221,9 +318,26 @@ bool meta_open_stands(const struct meta_group *mg, uint64_t session, uint64_t in
 
 bool meta_open_any(const struct meta_group *mg, uint64_t ino)
 {
-    struct htable_node *node;
-    for (node = htable_first(&mg->opens, hash_u64(ino)); node; node = htable_next(node)) {
-        if (container_of(node, struct meta_open, node)->ino == ino)
+    return opened_find(mg, ino) != NULL;
+}
+
+/* False: no open has all of the access, apart from those that `but` counts. but may be NULL. */
+static bool may_have(const struct tally *tally, const struct opener *but, uint32_t access)
+{
+    for (uint32_t i = 0; i < ARRAY_COUNT(kinds); i++) {
+        if ((access & kinds[i]) && tally->counts[i] == (but ? but->tally.counts[i] : 0))
+            return false;
+    }
+    return true;
+}
+
+static bool opener_has(const struct opener *opener, uint32_t access)
+{
+    const struct meta_open *open;
+    if (!may_have(&opener->tally, NULL, access))
+        return false;
+    list_for_each (open, &opener->opens, sibling) {
+        if ((open->access & access) == access)
             return true;
     }
     return false;
@@ -231,41 +345,30 @@ bool meta_open_any(const struct meta_group *mg, uint64_t ino)
 
 bool meta_open_by(const struct meta_group *mg, uint64_t ino, uint64_t session, uint32_t access)
 {
-    struct htable_node *node;
-    for (node = htable_first(&mg->opens, hash_u64(ino)); node; node = htable_next(node)) {
-        const struct meta_open *open = container_of(node, struct meta_open, node);
-        if (open->ino == ino && open->session->id == session && (open->access & access) == access)
-            return true;
-    }
-    return false;
+    const struct opener *opener = opener_find(mg, ino, session);
+    return opener && opener_has(opener, access);
 }
 
 bool meta_open_elsewhere(const struct meta_group *mg, uint64_t ino, uint64_t session)
 {
-    struct htable_node *node;
-    if (env_now_ns() < meta_grace_end_ns(mg))
-        return true; /* not all have been told yet */
-    for (node = htable_first(&mg->opens, hash_u64(ino)); node; node = htable_next(node)) {
-        const struct meta_open *open = container_of(node, struct meta_open, node);
-        if (open->ino == ino && open->session->id != session)
-            return true;
-    }
-    return false;
+    uint64_t other;
+    return env_now_ns() < meta_grace_end_ns(mg) || /* not all have been told yet */
+           meta_open_sessions(mg, ino, session, 0, &other, 1) > 0;
 }
 
 uint32_t meta_open_sessions(const struct meta_group *mg, uint64_t ino, uint64_t but,
                             uint32_t access, uint64_t *ret_sessions, uint32_t room)
 {
-    struct htable_node *node = htable_first(&mg->opens, hash_u64(ino));
+    const struct opened *opened = opened_find(mg, ino);
+    const struct opener *opener;
     uint32_t count = 0;
-    for (; node && count < room; node = htable_next(node)) {
-        const struct meta_open *open = container_of(node, struct meta_open, node);
-        uint64_t id = open->session->id;
-        bool known = id == but || open->ino != ino || (open->access & access) != access;
-        for (uint32_t i = 0; i < count && !known; i++)
-            known = ret_sessions[i] == id;
-        if (!known)
-            ret_sessions[count++] = id;
+    if (!opened || !may_have(&opened->tally, opener_find(mg, ino, but), access))
+        return 0;
+    list_for_each (opener, &opened->openers, link) {
+        if (count == room)
+            break;
+        if (opener->session->id != but && opener_has(opener, access))
+            ret_sessions[count++] = opener->session->id;
     }
     return count;
 }
@@ -278,11 +381,13 @@ bool meta_open_has_pages(struct meta_group *mg, uint64_t session, uint64_t ino, 
 
 void meta_open_pages_gone(struct meta_group *mg, uint64_t ino, uint64_t session, uint64_t before_ns)
 {
-    struct htable_node *node;
-    for (node = htable_first(&mg->opens, hash_u64(ino)); node; node = htable_next(node)) {
-        struct meta_open *open = container_of(node, struct meta_open, node);
-        if (open->ino == ino && open->session->id == session && open->pages_ns < before_ns)
-            open->access &= ~(uint32_t)META_PAGES;
+    const struct opener *opener = opener_find(mg, ino, session);
+    struct meta_open *open;
+    if (!opener)
+        return;
+    list_for_each (open, &opener->opens, sibling) {
+        if (open->pages_ns < before_ns)
+            set_access(open, open->access & ~(uint32_t)META_PAGES);
     }
 }
 
@@ -292,7 +397,7 @@ void meta_open_forget(struct meta_group *mg)
     assert(mg->dead);
     while ((node = htable_any(&mg->opens))) {
         struct meta_open *open = container_of(node, struct meta_open, node);
-        struct meta_session *session = open->session;
+        struct meta_session *session = open->opener->session;
         open_free(open);
         session_free_unused(session);
     }

@@ -57,7 +57,10 @@ static struct meta_group *group_new(struct meta_service *service, struct group *
     fiber_mutex_init(&mg->strangers_mutex);
     list_init(&mg->notings);
     waitq_init(&mg->noted);
+    htable_init(&mg->opened);
+    htable_init(&mg->openers);
     htable_init(&mg->opens);
+    mg->open_key.words[0] = mg->txn_number; /* no client knows it */
     htable_init(&mg->writer_recalls);
     range_waits_init(&mg->waits);
     list_init(&mg->choosers);
@@ -97,6 +100,8 @@ void meta_group_put(struct meta_group *mg)
     strangers_forget(mg);
     assert(mg->locks.count == 0 && mg->opens.count == 0 && mg->prepared_count == 0);
     htable_fini(&mg->locks);
+    htable_fini(&mg->opened);
+    htable_fini(&mg->openers);
     htable_fini(&mg->opens);
     htable_fini(&mg->absent);
     assert(mg->writer_recalls.count == 0);

@@ -3,19 +3,22 @@
  * one record: file locks, and shares of the write lease. Other files do not wait for it.
  * Method: the file's primary gets rows of clients that never were. Then it looks for locks that are
  * left, and hands the lease to one of them. In the end, no row is there. Before that, it looks at
- * owners with very many ranges, and must let other fibers run meanwhile. Virtual time; arguments:
- * seeds. */
+ * owners with very many ranges, and must let other fibers run meanwhile. Opens of a large job
+ * must not cost more each than those of a small one. Virtual time; arguments: seeds. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
+#include <time.h>
 
 #include "cluster_fsck.h"
+#include "meta/open.h"
 #include "meta/range_row.h"
 #include "meta/sharer.h"
 #include "node/node_internal.h"
 
 enum { NODES = 3, COPIES = 2, CROWD = 3000, PART = 500, TAKER = 1234 };
 enum { HOARDERS = 4, PIECES = RANGE_HELD_MAX / RANGE_LOCKS_MAX, WAITERS = 300, WAKES = 50 };
+enum { OPENS = 60000, MOUNTS = 20000 };
 #define SWEPT_NS (15 * NS_PER_S) /* sessions may come back for 10 s */
 
 struct run {
@@ -195,6 +198,29 @@ static may_yield void wake_at_hoard(struct run *run, struct meta_group *mg)
     EXPECT(mg->waits.rounds == rounds + 2 && wait->blocked == rounds + 2);
 }
 
+/* What OPEN, LOCK and RELEASE ask for each rank. The first one writes. */
+static void open_for_job(struct run *run, struct meta_group *mg)
+{
+    const uint32_t writes = META_WRITES | META_BY_PROGRAM;
+    const clock_t before = clock();
+    uint64_t writer = 0;
+    for (uint64_t id = 1; id <= OPENS; id++) {
+        const struct meta_opening opening = {id % MOUNTS, run->other, id,
+                                             id == 1 ? writes : META_READS | META_PAGES};
+        meta_open_add(mg, &opening);
+        EXPECT(meta_open_sessions(mg, run->other, 1, writes, &writer, 1) == 0);
+        EXPECT(meta_open_by(mg, run->other, 1, writes));
+    }
+    EXPECT(meta_open_sessions(mg, run->other, 2, writes, &writer, 1) == 1 && writer == 1);
+    for (uint64_t id = 1; id <= OPENS; id++) {
+        meta_open_remove(mg, id % MOUNTS, run->other, id);
+        EXPECT(meta_open_by(mg, run->other, id % MOUNTS, 0) == (id + MOUNTS <= OPENS));
+        EXPECT(meta_open_sessions(mg, run->other, 2, writes, &writer, 1) == 0);
+    }
+    EXPECT(!meta_open_any(mg, run->other));
+    EXPECT(clock() - before < 3 * CLOCKS_PER_SEC);
+}
+
 /* On the primary. */
 static void crowd_fiber(void *arg)
 {
@@ -205,6 +231,7 @@ static void crowd_fiber(void *arg)
     CHECK(meta_find_serving(service, group->id, 0, true, &mg));
     if (run->failed)
         return;
+    open_for_job(run, mg);
     for (uint64_t session = 1; session <= HOARDERS; session++)
         put_hoarder(run, mg, session);
     look_at_hoard(run, mg);
