@@ -175,7 +175,8 @@ struct meta_group {
     uint64_t returns; /* counts sessions that asked again after they had counted as silent */
     struct timer purge_timer;
     struct range_waits waits; /* for file locks (range_row.c) */
-    struct list choosers;     /* struct waker, in a round of these */
+    struct list wakers;       /* struct waker, in a round of these */
+    struct timer late_timer;  /* armed while some of these are called */
     uint32_t ranges_seen;     /* since a fiber last yielded for that (range_held.c) */
     struct htable absent;     /* sessions that have ended, and whose locks last */
     struct timer absent_timer;

@@ -229,7 +229,8 @@ may_yield int op_lock(struct meta_op *op, struct meta_txn *txn)
             range_waits_add(&op->mg->waits, op->req->ino, &look->own.owner, &look->range))
             range_wake(op->mg, op->req->ino);
     } else {
-        range_waits_remove(&op->mg->waits, op->req->ino, &look->own.owner, &look->range);
+        if (range_waits_remove(&op->mg->waits, op->req->ino, &look->own.owner, &look->range))
+            range_wake(op->mg, op->req->ino);
         result = change_rows(op, txn, look);
     }
     look_free(look);

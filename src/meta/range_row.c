@@ -45,7 +45,8 @@
  *     the way of the owner with the least rank, as Linux does. Rows that were made before
  *     FORMAT_LEVEL_PIECES have rank 0. Ranks stop growing at UINT32_MAX.
  * L9. A file has one round of its queue at a time. Locks that go meanwhile share one more round.
- *     A round may take many turns (H6 in range_held.c), so rounds would pile up otherwise.
+ *     A round may take many turns (H6 in range_held.c), so rounds would pile up otherwise. No fiber
+ *     waits for a client.
  *
  * Crash cases. The client dies: its session ends after META_SESSION_GRACE_NS, then the sweep comes.
  * The primary dies: the next one has the rows; clients ask again when they get the new map. All
@@ -66,10 +67,11 @@
 #include "meta/open.h"
 #include "meta/txn.h"
 
-enum { CALLS_MAX = 16, SWEPT_MAX = 1024 /* rows in one record */ };
+enum { SWEPT_MAX = 1024 }; /* rows in one record */
 static_assert((int)RANGE_PIECES_MAX < SWEPT_MAX, "an owner goes in one record");
 enum { ABSENT_MAX = 65536 };
 #define CALL_NS        NS_PER_S
+#define LATE_NS        (NS_PER_S / 2) /* who is called has from this time to twice as much */
 #define SWEEP_RETRY_NS (2 * NS_PER_S)
 
 /* ---- rows --------------------------------------------------------------------------------- */
@@ -108,47 +110,31 @@ int range_rows_next(struct range_rows *rows, uint64_t *seen_seq)
 struct waker {
     struct meta_group *mg;
     uint64_t ino;
-    struct list link; /* in mg->choosers */
+    struct list link; /* in mg->wakers */
     bool is_stale;    /* locks have gone since its round began */
 };
 
-/* L9. False: the file has no round now. */
-static bool follow_round(struct meta_group *mg, uint64_t ino)
+struct calling {
+    struct rpc_async async;
+    struct meta_group *mg;
+    uint64_t ino;
+    struct range_call who;
+};
+
+/* Who does not answer, or does not wait any more, has given his place to the next. */
+static void answered(struct rpc_async *async)
 {
-    struct waker *waker;
-    list_for_each (waker, &mg->choosers, link) {
-        if (waker->ino == ino) {
-            waker->is_stale = true;
-            return true;
-        }
-    }
-    return false;
+    struct calling *calling = container_of(async, struct calling, async);
+    struct meta_group *mg = calling->mg;
+    if (async->call.status < 0 &&
+        range_waits_remove(&mg->waits, calling->ino, &calling->who.owner, &calling->who.range))
+        range_wake(mg, calling->ino);
+    rpc_call_fini(&async->call);
+    meta_group_put(mg);
+    mem_free(calling);
 }
 
-static may_yield int choose(struct waker *waker, struct range_call *calls)
-{
-    struct meta_group *mg = waker->mg;
-    const uint64_t ino = waker->ino;
-    if (follow_round(mg, ino))
-        return 0;
-    uint64_t seen_seq = 0, round = range_waits_begin(&mg->waits);
-    struct range_rows *rows = range_rows_new(mg, ino);
-    int result;
-    waker->is_stale = false;
-    list_push_back(&mg->choosers, &waker->link);
-    while ((result = range_rows_next(rows, &seen_seq)) > 0 &&
-           (result = range_held_block(&rows->held, round, &seen_seq)) == 0)
-        continue;
-    range_rows_free(rows);
-    list_remove(&waker->link);
-    if (result == 0 && !mg->dead)
-        result = (int)range_waits_end(&mg->waits, round, ino, calls, CALLS_MAX);
-    if (waker->is_stale)
-        range_wake(mg, ino); /* in another fiber: our calls may take long */
-    return result;
-}
-
-static may_yield int call_owner(struct meta_group *mg, uint64_t ino, const struct range_call *who)
+static void call_owner(struct meta_group *mg, uint64_t ino, const struct range_call *who)
 {
     const struct wire_lock_call_req req = {
         .ino = ino,
@@ -156,40 +142,73 @@ static may_yield int call_owner(struct meta_group *mg, uint64_t ino, const struc
         .flags = LOCK_CALL_TRY | (who->owner.flock ? LOCK_CALL_FLOCK : 0),
         .range = range_lock_mark(&who->range),
     };
-    struct rpc_call call = {
+    struct calling *calling = mem_alloc(sizeof *calling);
+    *calling = (struct calling){.mg = meta_group_get(mg), .ino = ino, .who = *who};
+    calling->async.done = answered;
+    calling->async.call = (struct rpc_call){
         .type = RPC_LOCK_CALL, .body = &req, .deadline_ns = env_now_ns() + CALL_NS};
-    int result = rpc_call_session(mg->service->rpc, who->owner.session, &call);
-    rpc_call_fini(&call);
+    rpc_send_session(mg->service->rpc, who->owner.session, &calling->async);
+    if (mg->late_timer.heap_index == 0)
+        timer_arm(&mg->late_timer, env_now_ns() + LATE_NS);
+}
+
+static void was_late(void *mg, uint64_t ino)
+{
+    range_wake(mg, ino);
+}
+
+static void late_due(struct timer *timer)
+{
+    struct meta_group *mg = container_of(timer, struct meta_group, late_timer);
+    if (range_waits_age(&mg->waits, was_late, mg))
+        timer_arm(timer, env_now_ns() + LATE_NS);
+}
+
+static may_yield int name_holders(struct meta_group *mg, uint64_t ino, uint64_t round)
+{
+    struct range_rows *rows = range_rows_new(mg, ino);
+    uint64_t seen_seq = 0;
+    int result;
+    while ((result = range_rows_next(rows, &seen_seq)) > 0 &&
+           (result = range_held_block(&rows->held, round, &seen_seq)) == 0)
+        continue;
+    range_rows_free(rows);
     return result;
 }
 
-/* Who does not answer, or does not wait any more, has given his place to the next. */
 static may_yield void wake_fiber(void *arg)
 {
     struct waker *waker = arg;
     struct meta_group *mg = waker->mg;
-    struct range_call calls[CALLS_MAX];
-    bool again = true;
-    while (again && !mg->dead && range_waits_any(&mg->waits, waker->ino)) {
-        int count = choose(waker, calls);
-        again = count == CALLS_MAX;
-        for (int i = 0; i < count; i++) {
-            if (call_owner(mg, waker->ino, &calls[i]) >= 0 || mg->dead)
-                continue;
-            range_waits_remove(&mg->waits, waker->ino, &calls[i].owner, &calls[i].range);
-            again = true;
-        }
+    struct range_call calls[RANGE_CALLS_MAX];
+    while (waker->is_stale && !mg->dead) {
+        const uint64_t round = range_waits_begin(&mg->waits);
+        waker->is_stale = false;
+        if (name_holders(mg, waker->ino, round) < 0)
+            continue; /* they ask again by themselves */
+        const uint32_t count = range_waits_end(&mg->waits, round, waker->ino, calls);
+        for (uint32_t i = 0; i < count; i++)
+            call_owner(mg, waker->ino, &calls[i]);
     }
+    list_remove(&waker->link);
     meta_group_put(mg);
     mem_free(waker);
 }
 
 void range_wake(struct meta_group *mg, uint64_t ino)
 {
+    struct waker *waker;
     if (mg->dead || !range_waits_any(&mg->waits, ino))
         return;
-    struct waker *waker = mem_alloc(sizeof *waker);
-    *waker = (struct waker){.mg = meta_group_get(mg), .ino = ino};
+    list_for_each (waker, &mg->wakers, link) {
+        if (waker->ino == ino) { /* L9 */
+            waker->is_stale = true;
+            return;
+        }
+    }
+    waker = mem_alloc(sizeof *waker);
+    *waker = (struct waker){.mg = meta_group_get(mg), .ino = ino, .is_stale = true};
+    list_push_back(&mg->wakers, &waker->link);
     fiber_spawn("meta-lock-wake", wake_fiber, waker);
 }
 
@@ -251,16 +270,21 @@ static void absent_due(struct timer *timer)
     range_sweep(container_of(timer, struct meta_group, absent_timer));
 }
 
-void range_absent_init(struct meta_group *mg)
+void range_init(struct meta_group *mg)
 {
+    range_waits_init(&mg->waits);
+    list_init(&mg->wakers);
+    timer_init(&mg->late_timer, late_due);
     htable_init(&mg->absent);
     timer_init(&mg->absent_timer, absent_due);
 }
 
-void range_absent_forget(struct meta_group *mg)
+void range_forget(struct meta_group *mg)
 {
     struct htable_node *node;
     assert(mg->dead);
+    range_waits_free(&mg->waits);
+    timer_cancel(&mg->late_timer);
     timer_cancel(&mg->absent_timer);
     while ((node = htable_any(&mg->absent)))
         absent_free(mg, container_of(node, struct absent, node));

@@ -26,8 +26,8 @@ void range_wake(struct meta_group *mg, uint64_t ino);
 void range_sweep(struct meta_group *mg);
 /* The same when a session has ended. */
 void range_session_ended(struct meta_group *mg, uint64_t session);
-/* What the group notes of such sessions: when it begins to serve, and once it is dead. */
-void range_absent_init(struct meta_group *mg);
-void range_absent_forget(struct meta_group *mg);
+/* What the group notes of such sessions, and of waiters: when it begins to serve, and once it is dead. */
+void range_init(struct meta_group *mg);
+void range_forget(struct meta_group *mg);
 
 #endif

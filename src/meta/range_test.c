@@ -18,6 +18,7 @@ enum { BYTES = 20, OWNERS = 6, STEPS = 60000, QUEUE = 64, INO = 7 };
 struct waiting {
     uint32_t owner;
     struct range_lock range;
+    bool called;
 };
 
 static struct {
@@ -109,10 +110,12 @@ static void wait_for(uint32_t owner, const struct range_lock *range)
     const struct range_owner real = owner_of(owner);
     range_waits_add(&test.waits, INO, &real, range);
     for (uint32_t i = 0; i < test.queued; i++) {
-        if (test.queue[i].owner == owner && same_range(&test.queue[i].range, range))
+        if (test.queue[i].owner == owner && same_range(&test.queue[i].range, range)) {
+            test.queue[i].called = false;
             return; /* he keeps his place */
+        }
     }
-    test.queue[test.queued++] = (struct waiting){owner, *range};
+    test.queue[test.queued++] = (struct waiting){owner, *range, false};
     if (test.queued == QUEUE)
         leave((uint32_t)random_below(&test.random, QUEUE));
 }
@@ -121,7 +124,7 @@ static void wait_for(uint32_t owner, const struct range_lock *range)
 static uint32_t model_calls(uint32_t calls[QUEUE])
 {
     uint32_t count = 0;
-    for (uint32_t i = 0; i < test.queued; i++) {
+    for (uint32_t i = 0; i < test.queued && count < RANGE_CALLS_MAX; i++) {
         const struct waiting *wait = &test.queue[i];
         bool allowed = model_allows(wait->owner, &wait->range);
         for (uint32_t j = 0; j < count; j++) {
@@ -139,22 +142,26 @@ static uint32_t model_calls(uint32_t calls[QUEUE])
 
 static void call(void)
 {
-    struct range_call calls[QUEUE];
-    uint32_t expected[QUEUE], wanted = model_calls(expected);
+    struct range_call calls[RANGE_CALLS_MAX];
+    uint32_t expected[QUEUE], wanted = model_calls(expected), seen = 0;
     uint64_t round = range_waits_begin(&test.waits);
     for (uint32_t i = 0; i < OWNERS; i++) {
         const struct range_owner owner = owner_of(i);
         range_waits_hold(&test.waits, round, INO, &owner, &test.locks[i]);
         range_waits_hold(&test.waits, round, INO + 1, &owner, &test.locks[i]);
     }
-    assert_int_equal(range_waits_end(&test.waits, round, INO, calls, QUEUE), wanted);
+    const uint32_t count = range_waits_end(&test.waits, round, INO, calls);
     for (uint32_t i = 0; i < wanted; i++) {
-        const struct waiting *wait = &test.queue[expected[i]];
+        struct waiting *wait = &test.queue[expected[i]];
         const struct range_owner owner = owner_of(wait->owner);
-        assert_true(range_owner_is(&calls[i].owner, &owner));
-        assert_true(same_range(&calls[i].range, &wait->range));
+        if (wait->called)
+            continue; /* only once */
+        wait->called = true;
+        assert_true(seen < count && range_owner_is(&calls[seen].owner, &owner));
+        assert_true(same_range(&calls[seen++].range, &wait->range));
     }
-    test.called += wanted;
+    assert_int_equal(seen, count);
+    test.called += count;
     while (wanted > 0 && random_below(&test.random, 4)) { /* some come, and some do not */
         struct waiting wait = test.queue[expected[--wanted]];
         leave(expected[wanted]);

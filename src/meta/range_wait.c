@@ -6,7 +6,7 @@
  *
  * Way. First come, first served: from the front of the queue, everybody may try whose range no
  * holder excludes, and nobody in front of him who may try as well. Readers go together, writers one
- * by one.
+ * by one. A waiter is called once. He then asks, or loses his place after a while.
  *
  * Limits. The queue gives no locks: the one who was called has to ask, and who asks without having
  * waited may come before him, as on a local file system. Then there is another round: those behind
@@ -66,7 +66,7 @@ bool range_waits_add(struct range_waits *waits, uint64_t ino, const struct range
     struct range_wait *wait = wait_find(waits, ino, owner, range);
     if (wait) {
         const bool was_called = wait->called;
-        wait->called = false;
+        wait->called = wait->is_late = false;
         return was_called;
     }
     if (waits->count >= RANGE_WAITS_MAX)
@@ -80,12 +80,14 @@ bool range_waits_add(struct range_waits *waits, uint64_t ino, const struct range
     return false;
 }
 
-void range_waits_remove(struct range_waits *waits, uint64_t ino, const struct range_owner *owner,
+bool range_waits_remove(struct range_waits *waits, uint64_t ino, const struct range_owner *owner,
                         const struct range_lock *range)
 {
     struct range_wait *wait = wait_find(waits, ino, owner, range);
+    const bool was_called = wait && wait->called;
     if (wait)
         wait_free(waits, wait);
+    return was_called;
 }
 
 bool range_waits_any(const struct range_waits *waits, uint64_t ino)
@@ -96,6 +98,22 @@ bool range_waits_any(const struct range_waits *waits, uint64_t ino)
             return true;
     }
     return false;
+}
+
+bool range_waits_age(struct range_waits *waits, range_late_fn fn, void *context)
+{
+    struct range_wait *wait, *after;
+    bool any = false;
+    list_for_each_safe (wait, after, &waits->list, link) {
+        const uint64_t ino = wait->ino;
+        if (wait->is_late) {
+            wait_free(waits, wait);
+            fn(context, ino);
+        } else if (wait->called) {
+            any = wait->is_late = true;
+        }
+    }
+    return any;
 }
 
 uint64_t range_waits_begin(struct range_waits *waits)
@@ -144,17 +162,21 @@ static bool excluded(const struct range_call *calls, uint32_t count, const struc
 }
 
 uint32_t range_waits_end(struct range_waits *waits, uint64_t round, uint64_t ino,
-                         struct range_call *calls, uint32_t room)
+                         struct range_call calls[RANGE_CALLS_MAX])
 {
+    struct range_call chosen[RANGE_CALLS_MAX];
     struct range_wait *wait;
-    uint32_t count = 0;
+    uint32_t chosen_count = 0, count = 0;
     list_for_each (wait, &waits->list, link) {
-        if (count == room)
+        if (chosen_count == RANGE_CALLS_MAX)
             break;
-        if (wait->ino != ino || wait->blocked >= round || excluded(calls, count, wait))
+        if (wait->ino != ino || wait->blocked >= round || excluded(chosen, chosen_count, wait))
             continue;
+        const struct range_call call = {wait->owner, wait->range};
+        chosen[chosen_count++] = call;
+        if (!wait->called)
+            calls[count++] = call;
         wait->called = true;
-        calls[count++] = (struct range_call){wait->owner, wait->range};
     }
     return count;
 }

@@ -27,6 +27,7 @@ struct range_wait {
     struct range_lock range;
     uint64_t blocked; /* the last round in which somebody else had the range */
     bool called;      /* he may try, and has not been refused since */
+    bool is_late;     /* that was so at the last range_waits_age */
 };
 
 enum { RANGE_WAITS_MAX = 4096 };
@@ -42,10 +43,14 @@ void range_waits_free(struct range_waits *waits);
  * client asks again by itself, too. True: he was called in vain, so others may be next. */
 bool range_waits_add(struct range_waits *waits, uint64_t ino, const struct range_owner *owner,
                      const struct range_lock *range);
-/* He waits no more. Harmless if he did not wait. */
-void range_waits_remove(struct range_waits *waits, uint64_t ino, const struct range_owner *owner,
+/* He waits no more. Harmless if he did not wait. True: he was called, so others may be next. */
+bool range_waits_remove(struct range_waits *waits, uint64_t ino, const struct range_owner *owner,
                         const struct range_lock *range);
 bool range_waits_any(const struct range_waits *waits, uint64_t ino);
+/* Those who were called before the last such call, and have not come, lose their places. fn hears
+ * of the inode of each, and must not change the queue. True: others are called still. */
+typedef void (*range_late_fn)(void *context, uint64_t ino);
+bool range_waits_age(struct range_waits *waits, range_late_fn fn, void *context);
 
 /* A round: begin it, name all holders of locks on the inode, then ask who may try. Between these
  * calls others may change the queue, and may go through rounds of their own. */
@@ -60,8 +65,10 @@ struct range_call {
     struct range_owner owner;
     struct range_lock range;
 };
-/* Returns how many are in calls. If that is room, there may be more. */
+/* Who is to be called now. Returns their count. With those who were called before and may try
+ * still, they are RANGE_CALLS_MAX at most. */
+enum { RANGE_CALLS_MAX = 16 };
 uint32_t range_waits_end(struct range_waits *waits, uint64_t round, uint64_t ino,
-                         struct range_call *calls, uint32_t room);
+                         struct range_call calls[RANGE_CALLS_MAX]);
 
 #endif

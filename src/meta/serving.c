@@ -62,9 +62,7 @@ static struct meta_group *group_new(struct meta_service *service, struct group *
     htable_init(&mg->opens);
     mg->open_key.words[0] = mg->txn_number; /* no client knows it */
     htable_init(&mg->writer_recalls);
-    range_waits_init(&mg->waits);
-    list_init(&mg->choosers);
-    range_absent_init(mg);
+    range_init(mg);
     snapshot_hold_init(&mg->hold);
     waitq_init(&mg->changed);
     waitq_init(&mg->schedule_wait);
@@ -93,7 +91,8 @@ void meta_group_put(struct meta_group *mg)
     if (--mg->refs > 0)
         return;
     assert(mg->dead && list_empty(&mg->running));
-    assert(!mg->purge_timer.heap_index && !mg->absent_timer.heap_index);
+    assert(!mg->purge_timer.heap_index && !mg->absent_timer.heap_index &&
+           !mg->late_timer.heap_index);
     participant_free(mg);
     txn_forget_settled(mg);
     meta_replay_forget(mg);
@@ -121,8 +120,7 @@ static void die(struct meta_group *mg)
     participant_stop(mg);
     timer_cancel(&mg->purge_timer);
     meta_open_forget(mg);
-    range_waits_free(&mg->waits);
-    range_absent_forget(mg);
+    range_forget(mg);
     orphan_forget_all(mg);
     meta_replay_wake_all(mg);
     meta_lock_wake_all(mg);
