@@ -62,6 +62,7 @@ struct meta_service *meta_service_new(void)
     waitq_init(&service->feed_wait);
     fiber_mutex_init(&service->move_mutex);
     fiber_mutex_init(&service->snapshot_mutex);
+    fiber_mutex_init(&service->lock_slices);
     service->split_rules = SPLIT_RULES;
     return service;
 }

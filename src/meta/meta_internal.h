@@ -70,6 +70,7 @@ struct meta_service {
     uint64_t feed_news;        /* counts what comes into the feeds of all groups (feed.c), */
     struct waitq feed_wait;    /* and has grown */
     struct fiber_mutex snapshot_mutex; /* one snapshot is taken or removed at a time */
+    struct fiber_mutex lock_slices;    /* H6 in range_held.c */
     struct split_rules split_rules;
     struct shard_routes routes; /* for the second name of a rename (shard.c) */
 };
@@ -177,7 +178,6 @@ struct meta_group {
     struct range_waits waits; /* for file locks (range_row.c) */
     struct list wakers;       /* struct waker, in a round of these */
     struct timer late_timer;  /* armed while some of these are called */
-    uint32_t ranges_seen;     /* since a fiber last yielded for that (range_held.c) */
     struct htable absent;     /* sessions that have ended, and whose locks last */
     struct timer absent_timer;
     bool sweeping; /* a fiber removes those that are left */

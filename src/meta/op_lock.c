@@ -32,6 +32,7 @@ static int take_range(const struct meta_op *op, struct range_owner *ret_owner,
 
 /* What stands against a lock, and what its owner has already. */
 struct look {
+    struct range_pace pace;
     struct range_lock range;
     struct range_held own;
     uint32_t owner_count;
@@ -87,11 +88,12 @@ static may_yield int look_at(struct look *look, const struct range_held *held, u
 static may_yield int look_up(struct meta_op *op, uint64_t *seen_seq, struct look **ret_look)
 {
     struct look *look = mem_zalloc(sizeof *look);
-    look->own.mg = op->mg;
+    look->pace = (struct range_pace){.mg = op->mg, .deadline_ns = op->deadline_ns};
+    look->own.pace = &look->pace;
     look->own.ino = op->req->ino;
     int result = take_range(op, &look->own.owner, &look->range);
     if (result == 0) {
-        struct range_rows *rows = range_rows_new(op->mg, op->req->ino);
+        struct range_rows *rows = range_rows_new(&look->pace, op->req->ino);
         while ((result = range_rows_next(rows, seen_seq)) > 0 &&
                (result = look_at(look, &rows->held, seen_seq)) == 0)
             continue;

@@ -28,8 +28,8 @@
  * H4. Who reads without the inode's lock gets each piece as it is at one moment, and goes on
  *     behind its seam. So he sees each byte that is locked all the time, though seams move.
  * H5. A row becomes pieces only at FORMAT_LEVEL_PIECES, and not for a client of the level before.
- * H6. Who has looked at RANGES_AT_ONCE ranges lets other fibers run, or the server would lose its
- *     lease. The group counts them, since a call goes through many owners.
+ * H6. A call that has looked at RANGES_FREE ranges goes on in slices. All such calls of a reactor
+ *     take turns, so that a turn has one slice however many they are. Short calls pass them.
  *
  * Crash cases. None of their own, by H1.
  *
@@ -44,7 +44,7 @@
 
 /* Of the pieces that a change reads, only the first and the last have ranges outside of its own. */
 enum { KEPT_MAX = 2 * RANGE_LOCKS_MAX, MADE_MAX = KEPT_MAX + RANGE_SET_ADDS };
-enum { RANGES_AT_ONCE = 1 << 17 }; /* about a millisecond */
+enum { RANGES_FREE = 1 << 14, RANGES_SLICE = 1 << 17 /* about a millisecond */ };
 enum { DEALT_MAX = (MADE_MAX + RANGE_LOCKS_MAX - 1) / RANGE_LOCKS_MAX };
 enum { CHANGE_BYTES = sizeof(struct disk_change) + META_KEY_PREFIX + PIECE_KEY_BYTES };
 static_assert(2 * RANGE_PIECE_MIN <= RANGE_LOCKS_MAX, "H3 holds for the halves of a piece");
@@ -89,6 +89,22 @@ uint32_t range_held_rows_max(const struct range_held *held)
 
 /* ---- reading -------------------------------------------------------------------------------- */
 
+int range_pace(struct range_pace *pace, uint32_t ranges)
+{
+    struct fiber_mutex *slices = &pace->mg->service->lock_slices;
+    pace->seen += ranges;
+    if (pace->seen >= RANGES_FREE + (pace->is_long ? RANGES_SLICE : 0)) {
+        pace->seen = 0;
+        pace->is_long = true;
+        fiber_mutex_lock(slices);
+        fiber_yield();
+        fiber_mutex_unlock(slices);
+        if (pace->deadline_ns && env_now_ns() > pace->deadline_ns)
+            return -ERR_BUSY;
+    }
+    return pace->mg->dead ? -ERR_NOT_PRIMARY : 0;
+}
+
 /* Goes over an owner's pieces. A row with ranges counts as his only piece. */
 struct walk {
     const struct range_held *held;
@@ -103,7 +119,7 @@ static struct walk walk_begin(const struct range_held *held)
 {
     struct walk walk = {.held = held, .locks = &held->locks, .seam = RANGE_LAST_MAX};
     if (range_held_has_pieces(held)) {
-        walk.iter = group_iter_new(held->mg->group);
+        walk.iter = group_iter_new(held->pace->mg->group);
         walk.locks = walk.room = mem_alloc(sizeof *walk.room);
     }
     return walk;
@@ -116,22 +132,11 @@ static void walk_end(struct walk *walk)
     mem_free(walk->room);
 }
 
-/* H6. -ERR_NOT_PRIMARY. */
-static may_yield int count_seen(struct meta_group *mg, uint32_t ranges)
-{
-    mg->ranges_seen += ranges;
-    if (mg->ranges_seen >= RANGES_AT_ONCE) {
-        mg->ranges_seen = 0;
-        fiber_yield();
-    }
-    return mg->dead ? -ERR_NOT_PRIMARY : 0;
-}
-
 /* Go to the piece that has this byte. */
 static may_yield int walk_to(struct walk *walk, uint64_t byte, uint64_t *seen_seq)
 {
     const struct range_held *held = walk->held;
-    struct meta_group *mg = held->mg;
+    struct meta_group *mg = held->pace->mg;
     struct meta_key from, end;
     struct slice key, value;
     uint64_t seq;
@@ -154,7 +159,7 @@ static may_yield int walk_to(struct walk *walk, uint64_t byte, uint64_t *seen_se
     walk->is_stored = result > 0;
     walk->seam = walk->is_stored ? key_piece_seam(key) : RANGE_LAST_MAX;
     take_list(walk->room, walk->is_stored ? value : slice_of("", 0));
-    return count_seen(mg, walk->locks->count);
+    return range_pace(held->pace, walk->locks->count);
 }
 
 int range_held_against(const struct range_held *held, const struct range_lock *range,
@@ -186,7 +191,7 @@ int range_held_within(const struct range_held *held, const struct range_lock *ra
 
 int range_held_block(const struct range_held *held, uint64_t round, uint64_t *seen_seq)
 {
-    struct range_waits *waits = &held->mg->waits;
+    struct range_waits *waits = &held->pace->mg->waits;
     struct walk walk = walk_begin(held);
     int result = 0;
     for (uint64_t byte = 0; byte <= RANGE_LAST_MAX && result == 0; byte = walk.seam + 1) {
@@ -198,7 +203,7 @@ int range_held_block(const struct range_held *held, uint64_t round, uint64_t *se
         if (result < 0)
             break;
         range_waits_hold(waits, round, held->ino, &held->owner, walk.locks);
-        result = count_seen(held->mg, waits->count * walk.locks->count);
+        result = range_pace(held->pace, waits->count * walk.locks->count);
     }
     walk_end(&walk);
     return result;
@@ -295,7 +300,7 @@ static void put_pieces(const struct change *change, const struct range_held *hel
         const uint32_t from = change->made_count * i / count;
         const uint32_t end = change->made_count * (i + 1) / count;
         seams[i] = i == count - 1 ? change->seam : change->made[end - 1].last;
-        key_piece(&key, held->mg->id, held->ino, &held->owner, seams[i]);
+        key_piece(&key, held->pace->mg->id, held->ino, &held->owner, seams[i]);
         txn_put(txn, key_slice(&key),
                 slice_of(&change->made[from], (end - from) * sizeof change->made[0]));
     }
@@ -303,7 +308,7 @@ static void put_pieces(const struct change *change, const struct range_held *hel
         bool stays = false;
         for (uint32_t i = 0; i < count; i++)
             stays |= seams[i] == change->old_seams[old];
-        key_piece(&key, held->mg->id, held->ino, &held->owner, change->old_seams[old]);
+        key_piece(&key, held->pace->mg->id, held->ino, &held->owner, change->old_seams[old]);
         if (!stays)
             txn_del(txn, key_slice(&key));
     }
@@ -352,7 +357,7 @@ int range_held_set(struct range_held *held, struct meta_txn *txn, const struct r
         result = set_in_pieces(held, txn, range);
     if (result < 0 || (range_held_digest(held) == before && txn->batch.count == changes))
         return result;
-    key_lock(&key, held->mg->id, held->ino, &held->owner);
+    key_lock(&key, held->pace->mg->id, held->ino, &held->owner);
     if (range_held_has_pieces(held))
         txn_put(txn, key_slice(&key), slice_of(&held->sum, sizeof held->sum));
     else if (held->locks.count > 0)

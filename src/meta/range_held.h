@@ -4,7 +4,7 @@
 
 /* What one owner has locked of one file, in one row or in pieces (theory in range_held.c).
  *
- * Errors of all functions that yield: those of group_iter_next, -ERR_CORRUPT_DISK. */
+ * Errors of all functions that yield: those of group_iter_next and range_pace, -ERR_CORRUPT_DISK. */
 
 #include "meta/meta_internal.h"
 
@@ -15,15 +15,25 @@ enum {
     RANGE_RECORD_BYTES_MAX = GROUP_PAYLOAD_MAX - 4096, /* the rest is for the request's row */
 };
 
+/* H6. What one call has looked at. */
+struct range_pace {
+    struct meta_group *mg;
+    uint64_t deadline_ns; /* 0: none */
+    uint32_t seen;        /* ranges since it last let others run */
+    bool is_long;
+};
+/* It has looked at so many more. -ERR_NOT_PRIMARY; -ERR_BUSY: its deadline has passed. */
+may_yield must_check int range_pace(struct range_pace *pace, uint32_t ranges);
+
 /* His row. Counts of 0 in sum and locks: he has none. */
 struct range_held {
-    struct meta_group *mg;
+    struct range_pace *pace; /* of the call that has read it */
     uint64_t ino;
     struct range_owner owner;
     struct disk_lock_sum sum; /* his rank, and the sum of his pieces; count 0: he has none, */
     struct range_locks locks; /* and these are his ranges */
 };
-/* Set all but mg and ino from a row of LOCK. -ERR_CORRUPT_DISK. */
+/* Set all but pace and ino from a row of LOCK. -ERR_CORRUPT_DISK. */
 must_check int range_held_take(struct range_held *held, struct slice key, struct slice value);
 /* Do his ranges lie in pieces? */
 static inline bool range_held_has_pieces(const struct range_held *held)

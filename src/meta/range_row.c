@@ -69,6 +69,7 @@
 
 enum { SWEPT_MAX = 1024 }; /* rows in one record */
 static_assert((int)RANGE_PIECES_MAX < SWEPT_MAX, "an owner goes in one record");
+enum { ROW_RANGES = 16 }; /* a row takes as long to read as so many ranges */
 enum { ABSENT_MAX = 65536 };
 #define CALL_NS        NS_PER_S
 #define LATE_NS        (NS_PER_S / 2) /* who is called has from this time to twice as much */
@@ -76,11 +77,12 @@ enum { ABSENT_MAX = 65536 };
 
 /* ---- rows --------------------------------------------------------------------------------- */
 
-struct range_rows *range_rows_new(struct meta_group *mg, uint64_t ino)
+struct range_rows *range_rows_new(struct range_pace *pace, uint64_t ino)
 {
+    const struct meta_group *mg = pace->mg;
     struct range_rows *rows = mem_zalloc(sizeof *rows);
     struct meta_key from;
-    rows->held.mg = mg;
+    rows->held.pace = pace;
     rows->held.ino = ino;
     rows->iter = group_iter_new(mg->group);
     key_of_ino(&from, mg->id, META_TABLE_LOCK, ino);
@@ -102,6 +104,8 @@ int range_rows_next(struct range_rows *rows, uint64_t *seen_seq)
     if (result <= 0)
         return result;
     result = range_held_take(&rows->held, key, value);
+    if (result == 0)
+        result = range_pace(rows->held.pace, ROW_RANGES + rows->held.locks.count);
     return result < 0 ? result : 1;
 }
 
@@ -166,7 +170,8 @@ static void late_due(struct timer *timer)
 
 static may_yield int name_holders(struct meta_group *mg, uint64_t ino, uint64_t round)
 {
-    struct range_rows *rows = range_rows_new(mg, ino);
+    struct range_pace pace = {.mg = mg};
+    struct range_rows *rows = range_rows_new(&pace, ino);
     uint64_t seen_seq = 0;
     int result;
     while ((result = range_rows_next(rows, &seen_seq)) > 0 &&
@@ -312,7 +317,8 @@ static bool is_left(struct meta_group *mg, uint64_t ino, const struct range_owne
 static may_yield int delete_left(struct meta_txn *txn, uint64_t ino, bool *ret_more)
 {
     static const struct range_lock everything = {.last = RANGE_LAST_MAX};
-    struct range_rows *rows = range_rows_new(txn->mg, ino);
+    struct range_pace pace = {.mg = txn->mg};
+    struct range_rows *rows = range_rows_new(&pace, ino);
     int result, count = 0;
     while ((result = range_rows_next(rows, &txn->seen_seq)) > 0) {
         if (!is_left(txn->mg, ino, &rows->held.owner))

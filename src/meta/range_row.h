@@ -13,9 +13,9 @@ struct range_rows {
     struct meta_key end;
     struct range_held held; /* the present row */
 };
-struct range_rows *range_rows_new(struct meta_group *mg, uint64_t ino);
+struct range_rows *range_rows_new(struct range_pace *pace, uint64_t ino);
 void range_rows_free(struct range_rows *rows);
-/* 1: the next row is there; 0: there are no more. Errors of group_iter_next, -ERR_CORRUPT_DISK. */
+/* 1: the next row is there; 0: there are no more. Errors as in range_held.h. */
 may_yield must_check int range_rows_next(struct range_rows *rows, uint64_t *seen_seq);
 
 /* Locks on the inode have gone, and that is in the log: have those who wait for them try. */

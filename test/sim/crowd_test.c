@@ -18,6 +18,7 @@
 
 enum { NODES = 3, COPIES = 2, CROWD = 3000, PART = 500, TAKER = 1234 };
 enum { HOARDERS = 4, PIECES = RANGE_HELD_MAX / RANGE_LOCKS_MAX, WAITERS = 300, WAKES = 50 };
+enum { LOOKERS = 40, PASSED = 1100 /* rows after which an iterator has yielded */ };
 enum { OPENS = 60000, MOUNTS = 20000 };
 #define SWEPT_NS (15 * NS_PER_S) /* sessions may come back for 10 s */
 
@@ -28,7 +29,8 @@ struct run {
     uint64_t ino;   /* where the crowd was */
     uint64_t other; /* a file that is looked at later */
     uint64_t hoard; /* a file with very many ranges */
-    bool has_turned;
+    struct meta_group *mg;
+    uint32_t lookers; /* fibers at work */
     const char *failed;
     int error;
     bool done;
@@ -150,24 +152,80 @@ static may_yield void put_hoarder(struct run *run, struct meta_group *mg, uint64
     store_batch_fini(&batch);
 }
 
-static void turn_fiber(void *arg)
+/* As GETLOCK does. No owner has so many rows that his iterator would yield. */
+static may_yield void looker_fiber(void *arg)
 {
     struct run *run = arg;
-    run->has_turned = true;
-}
-
-/* As GETLOCK does. No owner has so many rows that his iterator would yield. */
-static may_yield void look_at_hoard(struct run *run, struct meta_group *mg)
-{
     const struct range_lock all = {0, RANGE_LAST_MAX, RANGE_SHARED, 0};
-    struct range_rows *rows = range_rows_new(mg, run->hoard);
+    struct range_pace pace = {.mg = run->mg};
+    struct range_rows *rows = range_rows_new(&pace, run->hoard);
     struct range_lock found;
     uint64_t seen_seq = 0;
-    fiber_spawn("turn", turn_fiber, run);
     while (range_rows_next(rows, &seen_seq) > 0)
         EXPECT(range_held_against(&rows->held, &all, &seen_seq, &found) == 0);
     range_rows_free(rows);
-    EXPECT(run->has_turned);
+    run->lookers--;
+}
+
+/* H6. Each looker needs more than one slice, and we get a turn after each slice. */
+static may_yield void look_at_hoard(struct run *run)
+{
+    uint32_t turns = 0;
+    for (; run->lookers < LOOKERS; run->lookers++)
+        fiber_spawn("looker", looker_fiber, run);
+    for (; run->lookers > 0 && turns < LOOKERS; turns++)
+        fiber_yield();
+    EXPECT(turns == LOOKERS);
+    fiber_sleep(NS_PER_S);
+    EXPECT(run->lookers == 0);
+}
+
+static const struct range_owner mover = {.session = HOARDERS + 2};
+static const struct range_lock fifth = {5, 5, RANGE_EXCLUSIVE, 0};
+
+/* His only piece gets another seam. 0: it had none, or gets none. */
+static may_yield void move_seam(struct run *run, uint64_t from, uint64_t to)
+{
+    struct store_batch batch;
+    struct meta_key key;
+    uint64_t seq;
+    store_batch_init(&batch);
+    key_piece(&key, run->mg->id, run->other, &mover, from);
+    store_batch_del(&batch, key_slice(&key));
+    key_piece(&key, run->mg->id, run->other, &mover, to);
+    if (to != 0)
+        store_batch_put(&batch, key_slice(&key), slice_of(&fifth, sizeof fifth));
+    CHECK(meta_append(run->mg, &batch, &seq));
+    store_batch_fini(&batch);
+}
+
+static may_yield void seam_fiber(void *arg)
+{
+    move_seam(arg, RANGE_LAST_MAX, fifth.last);
+}
+
+/* H4. While the iterator passes deleted seams, the piece moves behind it. */
+static may_yield void look_at_mover(struct run *run)
+{
+    struct range_pace pace = {.mg = run->mg};
+    const struct range_held held = {
+        .pace = &pace, .ino = run->other, .owner = mover, .sum.count = 1};
+    struct store_batch batch;
+    struct range_lock found;
+    struct meta_key key;
+    uint64_t seq = 0;
+    store_batch_init(&batch);
+    for (uint64_t i = 1; i <= PASSED; i++) {
+        key_piece(&key, run->mg->id, run->other, &mover, fifth.last + i);
+        store_batch_del(&batch, key_slice(&key));
+    }
+    CHECK(meta_append(run->mg, &batch, &seq));
+    store_batch_fini(&batch);
+    move_seam(run, 0, RANGE_LAST_MAX);
+    fiber_spawn("seam", seam_fiber, run);
+    EXPECT(range_held_against(&held, &fifth, &seq, &found) == 1);
+    fiber_yield();
+    move_seam(run, fifth.last, 0);
 }
 
 /* Readers wait for a writer, whose row comes last. A round compares each with all ranges of the
@@ -234,7 +292,9 @@ static void crowd_fiber(void *arg)
     open_for_job(run, mg);
     for (uint64_t session = 1; session <= HOARDERS; session++)
         put_hoarder(run, mg, session);
-    look_at_hoard(run, mg);
+    run->mg = mg;
+    look_at_hoard(run);
+    look_at_mover(run);
     wake_at_hoard(run, mg);
     put_crowd(run, mg);
     set_shared(run, mg, true);
