@@ -38,6 +38,8 @@
  * PIECE     u64 ino, u64 session, u64 owner, u8 flock, u64 number of his key or 0, u8 lasts,
  *           u64 last byte                         struct range_lock[]: what he has locked since the
  *                                                 piece before (meta/range_held.c)
+ * READER    u64 ino, u8 flock, u64 owner, u64 number of his key or 0, u8 lasts, u64 session
+ *                                                 as in LOCK, but all ranges are shared, and no sum
  * SHARER    u64 ino, u64 session                  empty: the session shares the write lease
  * PAST      u32 volume, u8 table, then as there   what a row of that table was (meta/past.c).
  *                                                 Behind the inode number, or a name: u32, the last
@@ -83,6 +85,7 @@ enum meta_table {
     META_TABLE_LIMIT = 0x28,
     META_TABLE_DUE = 0x29,
     META_TABLE_PIECE = 0x2a,
+    META_TABLE_READER = 0x2b,
 };
 
 enum {

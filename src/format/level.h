@@ -9,7 +9,7 @@
 enum format_level {
     FORMAT_LEVEL_FIRST = 1,  /* HELLO and RELAY are of this level for ever */
     FORMAT_LEVEL_SPARSE = 2, /* rows in trees and logs leave out zeroes (format/sparse.h) */
-    FORMAT_LEVEL_PIECES = 3, /* owners of locks have pieces and ranks (meta/range_held.c) */
+    FORMAT_LEVEL_PIECES = 3, /* locks have pieces, ranks and readers (meta/range_held.c) */
 
     FORMAT_LEVEL_NEWEST = FORMAT_LEVEL_PIECES,
     FORMAT_LEVEL_OLDEST = FORMAT_LEVEL_NEWEST - 1,

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-/* The part of the check about file locks (L1 and L6 in range_row.c, H1 to H3 in range_held.c) and
+/* The part of the check about file locks (L1, L6 and L10 in range_row.c, H1 to H3 in range_held.c) and
  * shared write leases (L5 in writer.c). A lock whose file has gone is no finding, because it is
  * swept away when the cluster runs. */
 #include "meta/fsck_internal.h"
@@ -17,6 +17,8 @@ struct holder {
 
 struct pass {
     struct fsck *fsck;
+    uint32_t group;
+    enum meta_table table;
     uint64_t ino; /* of the last row */
     uint32_t count;
     struct holder holders[OWNERS_MAX];
@@ -37,12 +39,6 @@ static bool excluded(const struct holder *one, const struct holder *other)
             j++;
     }
     return false;
-}
-
-static void forget_holders(struct pass *pass)
-{
-    while (pass->count > 0)
-        mem_free(pass->holders[--pass->count].list);
 }
 
 static void add_ranges(struct holder *holder, struct slice value)
@@ -90,35 +86,78 @@ static bool check_form(struct fsck *fsck, struct slice key, struct slice value)
     return is_valid;
 }
 
+static void compare(const struct pass *pass, const struct holder *holder)
+{
+    for (const struct holder *other = pass->holders; other < pass->holders + pass->count; other++) {
+        if (range_owner_is(&other->owner, &holder->owner) ||
+            (other->owner.flock == holder->owner.flock && excluded(other, holder)))
+            fsck_tell(pass->fsck, FSCK_LOCKS, "inode %llx, sessions %llx and %llx",
+                      (unsigned long long)pass->ino, (unsigned long long)other->owner.session,
+                      (unsigned long long)holder->owner.session);
+    }
+}
+
+static may_yield void compare_readers(const struct pass *pass)
+{
+    struct store_iter *iter = store_iter_new(fsck_store(pass->fsck, pass->group));
+    struct meta_key from, end;
+    struct slice key, value;
+    key_of_ino(&from, pass->group, META_TABLE_READER, pass->ino);
+    key_of_ino(&end, pass->group, META_TABLE_READER, pass->ino + 1);
+    store_iter_seek(iter, key_slice(&from));
+    while (store_iter_next(iter, key_slice(&end), &key, &value) > 0) {
+        struct holder reader = {0};
+        if (!meta_row_is_valid(key, value))
+            continue; /* add_lock tells of it */
+        key_lock_owner(key, &reader.owner);
+        add_ranges(&reader, value);
+        compare(pass, &reader);
+        mem_free(reader.list);
+    }
+    store_iter_free(iter);
+}
+
+/* All rows of an inode in one table have been added. */
+static may_yield void end_inode(struct pass *pass)
+{
+    if (pass->count > 0 && pass->table == META_TABLE_LOCK)
+        compare_readers(pass);
+    while (pass->count > 0)
+        mem_free(pass->holders[--pass->count].list);
+}
+
 static may_yield void add_lock(void *context, struct slice key, struct slice value)
 {
     struct pass *pass = context;
     struct holder holder = {0};
-    struct disk_lock_sum sum;
+    struct disk_lock_sum sum = {0};
     if (!check_form(pass->fsck, key, value))
         return;
     uint64_t ino = key_ino(key);
     if (ino != pass->ino)
-        forget_holders(pass);
+        end_inode(pass);
     pass->ino = ino;
     key_lock_owner(key, &holder.owner);
-    memcpy(&sum, value.data, sizeof sum);
+    memcpy(&sum, value.data, MIN(sizeof sum, (size_t)value.bytes));
     if (value.bytes != sizeof sum)
         add_ranges(&holder, value);
     else if (!add_pieces(pass->fsck, &holder, key, sum))
         fsck_tell(pass->fsck, FSCK_ROW, "inode %llx, the pieces of the locks of session %llx",
                   (unsigned long long)ino, (unsigned long long)holder.owner.session);
-    if (pass->count == OWNERS_MAX) {
+    compare(pass, &holder);
+    if (pass->count < OWNERS_MAX)
+        pass->holders[pass->count++] = holder;
+    else
         mem_free(holder.list);
-        return;
-    }
-    for (const struct holder *other = pass->holders; other < pass->holders + pass->count; other++) {
-        if (other->owner.flock == holder.owner.flock && excluded(other, &holder))
-            fsck_tell(pass->fsck, FSCK_LOCKS, "inode %llx, sessions %llx and %llx",
-                      (unsigned long long)ino, (unsigned long long)other->owner.session,
-                      (unsigned long long)holder.owner.session);
-    }
-    pass->holders[pass->count++] = holder;
+}
+
+static may_yield void check_table(struct pass *pass, uint32_t group, enum meta_table table)
+{
+    const struct meta_fsck_rows locks = {add_lock, pass};
+    pass->group = group;
+    pass->table = table;
+    meta_fsck_rows(pass->fsck, group, table, table, &locks);
+    end_inode(pass);
 }
 
 static may_yield void check_piece(void *context, struct slice key, struct slice value)
@@ -133,7 +172,7 @@ static may_yield void check_piece(void *context, struct slice key, struct slice 
     key_lock(&row, key_group(key), key_ino(key), &owner);
     const int bytes =
         store_get(fsck_store(fsck, key_group(key)), key_slice(&row), &sum, sizeof sum);
-    if (bytes == -ENOENT || bytes == -ERANGE)
+    if (bytes == -ENOENT || bytes == -ERANGE || (bytes >= 0 && bytes != sizeof sum))
         fsck_tell(fsck, FSCK_ROW, "inode %llx, a piece of locks that session %llx has not",
                   (unsigned long long)key_ino(key), (unsigned long long)owner.session);
 }
@@ -153,17 +192,16 @@ static may_yield void add_sharer(void *context, struct slice key, struct slice v
 void meta_fsck_locks(struct fsck *fsck)
 {
     struct pass *pass = mem_zalloc(sizeof *pass);
-    const struct meta_fsck_rows locks = {add_lock, pass}, pieces = {check_piece, fsck},
-                                sharers = {add_sharer, fsck};
+    const struct meta_fsck_rows pieces = {check_piece, fsck}, sharers = {add_sharer, fsck};
     pass->fsck = fsck;
     for (uint32_t i = 0; i < fsck->view->header->group_count; i++) {
         uint32_t group = fsck->view->groups[i].id;
         if (fsck->view->groups[i].kind != MAP_GROUP_META)
             continue;
-        meta_fsck_rows(fsck, group, META_TABLE_LOCK, META_TABLE_LOCK, &locks);
+        check_table(pass, group, META_TABLE_LOCK);
+        check_table(pass, group, META_TABLE_READER);
         meta_fsck_rows(fsck, group, META_TABLE_PIECE, META_TABLE_PIECE, &pieces);
         meta_fsck_rows(fsck, group, META_TABLE_SHARER, META_TABLE_SHARER, &sharers);
     }
-    forget_holders(pass);
     mem_free(pass);
 }

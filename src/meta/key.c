@@ -80,10 +80,30 @@ void key_lock(struct meta_key *key, uint32_t group, uint64_t ino, const struct r
         be64_store(place + LOCK_KEY_BYTES, owner->key);
 }
 
+void key_reader(struct meta_key *key, uint32_t group, uint64_t ino, const struct range_owner *owner)
+{
+    uint8_t *place = begin(key, group, META_TABLE_READER, READER_KEY_BYTES);
+    be64_store(place, ino);
+    place[8] = owner->flock;
+    be64_store(place + 9, owner->id);
+    be64_store(place + 17, owner->key);
+    place[25] = owner->lasts;
+    be64_store(place + READER_KIN_BYTES, owner->session);
+}
+
 void key_lock_owner(struct slice key, struct range_owner *ret_owner)
 {
     const uint8_t *place = (const uint8_t *)key.data + META_KEY_PREFIX;
     const uint32_t bytes = key.bytes - META_KEY_PREFIX;
+    if (key_table(key) == META_TABLE_READER) {
+        assert(bytes == READER_KEY_BYTES);
+        *ret_owner = (struct range_owner){.session = be64_load(place + READER_KIN_BYTES),
+                                          .id = be64_load(place + 9),
+                                          .flock = place[8],
+                                          .lasts = place[25],
+                                          .key = be64_load(place + 17)};
+        return;
+    }
     assert(bytes == LOCK_KEY_BYTES || bytes == LASTING_KEY_BYTES || bytes == PIECE_KEY_BYTES);
     const bool lasts =
         bytes == PIECE_KEY_BYTES ? place[LASTING_KEY_BYTES] : bytes == LASTING_KEY_BYTES;

@@ -13,6 +13,8 @@
 
 enum { LOCK_KEY_BYTES = 25, LASTING_KEY_BYTES = 33 }; /* of a LOCK row, behind the prefix */
 enum { PIECE_KEY_BYTES = LASTING_KEY_BYTES + 9 };
+/* Of a READER row, and of its parts that are the same for kin, and for a kind of locks. */
+enum { READER_KEY_BYTES = 34, READER_KIN_BYTES = 26, READER_KIND_BYTES = 9 };
 
 struct meta_key {
     uint32_t bytes;
@@ -48,7 +50,9 @@ void key_xattr(struct meta_key *key, uint32_t group, uint64_t ino, struct slice 
                uint32_t piece);
 void key_request(struct meta_key *key, uint32_t group, uint64_t session, uint32_t slot);
 void key_lock(struct meta_key *key, uint32_t group, uint64_t ino, const struct range_owner *owner);
-/* Of a key of LOCK or PIECE. */
+void key_reader(struct meta_key *key, uint32_t group, uint64_t ino,
+                const struct range_owner *owner);
+/* Of a key of LOCK, READER or PIECE. */
 void key_lock_owner(struct slice key, struct range_owner *ret_owner);
 /* A row of PIECE. seam: the last byte of the piece. */
 void key_piece(struct meta_key *key, uint32_t group, uint64_t ino, const struct range_owner *owner,

@@ -178,6 +178,8 @@ struct meta_group {
     struct range_waits waits; /* for file locks (range_row.c) */
     struct list wakers;       /* struct waker, in a round of these */
     struct timer late_timer;  /* armed while some of these are called */
+    uint32_t getlocks;        /* under way (L10 in range_row.c) */
+    int64_t lock_debt;        /* L11 */
     struct htable absent;     /* sessions that have ended, and whose locks last */
     struct timer absent_timer;
     bool sweeping; /* a fiber removes those that are left */

@@ -12,7 +12,8 @@
 #include "net/level.h"
 #include "store/level.h"
 
-enum { OWNERS_MAX = 4096, BLOCKERS_MAX = 16, KIN_MAX = 8 };
+enum { BLOCKERS_MAX = 16, KIN_MAX = 8 };
+#define ALL_BLOCKERS UINT32_MAX
 
 static int take_range(const struct meta_op *op, struct range_owner *ret_owner,
                       struct range_lock *ret_range)
@@ -35,12 +36,10 @@ struct look {
     struct range_pace pace;
     struct range_lock range;
     struct range_held own;
-    uint32_t owner_count;
     uint32_t blocker_count;
     struct range_owner blockers[BLOCKERS_MAX]; /* the first of them */
     struct wire_lock oldest; /* the first range in the way, of the one with the least rank */
-    uint32_t oldest_rank;
-    uint32_t rank_max;      /* of all owners */
+    uint64_t oldest_rank;
     uint32_t kin_count;     /* rows of his other sessions that have some of the range */
     struct range_held *kin; /* the first KIN_MAX of them */
 };
@@ -51,26 +50,32 @@ static void look_free(struct look *look)
     mem_free(look);
 }
 
-static may_yield int look_at(struct look *look, const struct range_held *held, uint64_t *seen_seq)
+static may_yield int look_at_own(struct look *look, const struct range_held *held,
+                                 uint64_t *seen_seq)
 {
     struct range_lock found;
-    look->owner_count++;
-    look->rank_max = MAX(look->rank_max, held->sum.rank);
     if (range_owner_is(&held->owner, &look->own.owner)) {
         look->own = *held;
         return 0;
     }
-    if (range_owner_is_kin(&held->owner, &look->own.owner)) {
-        const int result = range_held_within(held, &look->range, seen_seq, &found);
-        if (result > 0 && ++look->kin_count <= KIN_MAX) {
-            look->kin = mem_realloc(look->kin, look->kin_count * sizeof *look->kin);
-            look->kin[look->kin_count - 1] = *held;
-        }
-        return MIN(result, 0);
+    if (!range_owner_is_kin(&held->owner, &look->own.owner))
+        return 0;
+    const int result = range_held_within(held, &look->range, seen_seq, &found);
+    if (result > 0 && ++look->kin_count <= KIN_MAX) {
+        look->kin = mem_realloc(look->kin, look->kin_count * sizeof *look->kin);
+        look->kin[look->kin_count - 1] = *held;
     }
+    return MIN(result, 0);
+}
+
+static may_yield int look_at_rival(struct look *look, const struct range_held *held,
+                                   uint64_t *seen_seq)
+{
+    const struct range_owner *own = &look->own.owner;
     const bool is_older = look->blocker_count == 0 || held->sum.rank < look->oldest_rank;
-    if (held->owner.flock != look->own.owner.flock ||
-        (look->blocker_count == BLOCKERS_MAX && !is_older))
+    struct range_lock found;
+    if (held->owner.flock != own->flock || range_owner_is(&held->owner, own) ||
+        range_owner_is_kin(&held->owner, own) || (look->blocker_count == BLOCKERS_MAX && !is_older))
         return 0;
     const int result = range_held_against(held, &look->range, seen_seq, &found);
     if (result <= 0)
@@ -84,21 +89,34 @@ static may_yield int look_at(struct look *look, const struct range_held *held, u
     return 0;
 }
 
-/* 0; -EIO: the owner has not what it believes to have (L4). End *ret_look with look_free. */
-static may_yield int look_up(struct meta_op *op, uint64_t *seen_seq, struct look **ret_look)
+static may_yield int look_at_rows(struct look *look, uint32_t enough, uint64_t *seen_seq)
+{
+    struct range_rows *rows = range_rows_new(&look->pace, look->own.ino);
+    int result;
+    range_rows_own(rows, &look->own.owner);
+    while ((result = range_rows_next(rows, seen_seq)) > 0 &&
+           (result = look_at_own(look, &rows->held, seen_seq)) == 0)
+        continue;
+    range_rows_rivals(rows, look->own.owner.flock, look->range.mode);
+    while (result == 0 && look->range.mode != RANGE_FREE && look->blocker_count < enough &&
+           (result = range_rows_next(rows, seen_seq)) > 0)
+        result = look_at_rival(look, &rows->held, seen_seq);
+    range_rows_free(rows);
+    return result;
+}
+
+/* enough: so many blockers end the look. 0; -EIO: the owner has not what it believes to have (L4).
+ * End *ret_look with look_free. */
+static may_yield int look_up(struct meta_op *op, uint32_t enough, uint64_t *seen_seq,
+                             struct look **ret_look)
 {
     struct look *look = mem_zalloc(sizeof *look);
     look->pace = (struct range_pace){.mg = op->mg, .deadline_ns = op->deadline_ns};
     look->own.pace = &look->pace;
     look->own.ino = op->req->ino;
     int result = take_range(op, &look->own.owner, &look->range);
-    if (result == 0) {
-        struct range_rows *rows = range_rows_new(&look->pace, op->req->ino);
-        while ((result = range_rows_next(rows, seen_seq)) > 0 &&
-               (result = look_at(look, &rows->held, seen_seq)) == 0)
-            continue;
-        range_rows_free(rows);
-    }
+    if (result == 0)
+        result = look_at_rows(look, enough, seen_seq);
     const uint64_t digest = range_held_digest(&look->own);
     if (result == 0 && op->req->change != 0 && op->req->change != digest &&
         !PLANT(META_LOCK_LOSS_HIDDEN))
@@ -133,50 +151,55 @@ static bool level_has_pieces(const struct meta_op *op)
 static may_yield int trim_kin(const struct meta_op *op, struct meta_txn *txn, struct look *look)
 {
     const struct range_lock gone = {.first = look->range.first, .last = look->range.last};
-    if (look->range.mode == RANGE_FREE && !(op->req->flags & META_LOCK_TAKES))
-        look->kin_count = 0; /* L7 */
-    if (look->kin_count > KIN_MAX)
-        return -ENOLCK;
     int result = op->req->flags & META_LOCK_RECLAIMS ? check_reclaim(look, &txn->seen_seq) : 0;
     for (uint32_t i = 0; i < look->kin_count && result == 0; i++)
-        result = range_held_set(&look->kin[i], txn, &gone, level_has_pieces(op));
+        result =
+            range_held_set(&look->kin[i], txn, &gone, level_has_pieces(op) ? RANGE_MAY_CUT : 0);
     return result;
 }
 
-/* A LOCK may use the reserve for deletes, since programs need locks to make room. But pieces would
- * fill it. */
-static may_yield int check_room(const struct meta_op *op)
+static int64_t weight_of(const struct look *look)
 {
-    int result = store_reserve(group_store(op->mg->group), 0, STORE_GROWS);
-    if (result == 0)
-        result = group_wait_space(op->mg->group, false);
-    if (op->mg->dead)
-        return -ERR_NOT_PRIMARY;
-    return result == -ERR_NO_SPACE ? -ENOLCK : result;
+    int64_t weight = range_held_weight(&look->own);
+    for (uint32_t i = 0; i < look->kin_count; i++)
+        weight += range_held_weight(&look->kin[i]);
+    return weight;
+}
+
+/* What the owner's row may become. */
+static uint32_t freedom_of(const struct meta_op *op, bool is_new)
+{
+    if (!level_has_pieces(op))
+        return 0;
+    return (op->request->peer_level >= FORMAT_LEVEL_PIECES ? RANGE_MAY_CUT : 0) |
+           (is_new || op->mg->getlocks == 0 ? RANGE_MAY_READ : 0); /* L10 */
 }
 
 static may_yield int change_rows(struct meta_op *op, struct meta_txn *txn, struct look *look)
 {
     const bool is_new = range_held_digest(&look->own) == 0;
     const uint32_t in_pieces = look->own.sum.count;
-    const bool may_make_pieces =
-        level_has_pieces(op) && op->request->peer_level >= FORMAT_LEVEL_PIECES;
-    const uint32_t owners_max = look->kin_count ? 2 * OWNERS_MAX : OWNERS_MAX; /* all can move */
-    if (is_new && level_has_pieces(op))                                        /* L8 */
-        look->own.sum.rank = look->rank_max + (look->rank_max < UINT32_MAX);
-    int result = trim_kin(op, txn, look);
-    if (result == 0 && is_new && look->range.mode != RANGE_FREE && look->owner_count >= owners_max)
+    if (look->range.mode == RANGE_FREE && !(op->req->flags & META_LOCK_TAKES))
+        look->kin_count = 0; /* L7 */
+    if (look->kin_count > KIN_MAX)
         return -ENOLCK;
+    const bool moves = look->kin_count > 0;
+    const int64_t weight = weight_of(look);
+    if (is_new && level_has_pieces(op)) /* L8 */
+        look->own.sum.rank = group_end(op->mg->group).seq + 1;
+    int result = trim_kin(op, txn, look);
     if (result == 0)
-        result = range_held_set(&look->own, txn, &look->range, may_make_pieces);
-    if (result == 0 && look->own.sum.count > in_pieces && look->kin_count == 0) /* no move */
-        result = check_room(op);
+        result = range_held_set(&look->own, txn, &look->range, freedom_of(op, is_new));
+    if (result == 0 && txn->batch.used > RANGE_RECORD_BYTES_MAX) /* only with kin */
+        return -ENOLCK;
+    if (result == 0 && look->own.sum.count > in_pieces && !moves)
+        result = range_check_room(op->mg); /* he would leave nothing of the reserve to others */
+    if (result == 0)
+        result = range_grow(op->mg, weight_of(look) - weight, moves);
     if (result < 0)
         return result;
-    if (txn->batch.used > RANGE_RECORD_BYTES_MAX) /* only with kin */
-        return -ENOLCK;
-    if (!txn_empty(txn) && look->range.mode != RANGE_EXCLUSIVE) /* perhaps there is less now */
-        txn->unlocked_ino = op->req->ino;
+    if (!txn_empty(txn) && look->range.mode != RANGE_EXCLUSIVE && (!is_new || moves))
+        txn->unlocked_ino = op->req->ino; /* perhaps there is less now */
     if (range_held_has_pieces(&look->own))
         op->rep.attr.change = range_held_digest(&look->own); /* the request's row keeps attr */
     return 0;
@@ -220,7 +243,7 @@ may_yield int op_lock(struct meta_op *op, struct meta_txn *txn)
     if (result == 0 && op->req->mode != RANGE_FREE)
         result = check_locker(op, inode);
     if (result == 0)
-        result = look_up(op, &txn->seen_seq, &look);
+        result = look_up(op, 1, &txn->seen_seq, &look);
     if (result < 0)
         return result;
     if (op->mg->dead) {
@@ -245,11 +268,13 @@ may_yield int op_getlock(struct meta_op *op)
     struct meta_key key;
     struct look *look;
     key_of_ino(&key, op->mg->id, META_TABLE_INODE, op->req->ino);
+    op->mg->getlocks++; /* L10. A move that has begun ends during the wait. */
     int result = meta_lock_wait(op->mg, key_slice(&key), true, op->deadline_ns); /* L3 */
     if (result == 0)
         result = op_inode(op, op->req->ino, &row);
     if (result == 0)
-        result = look_up(op, &op->seen_seq, &look);
+        result = look_up(op, ALL_BLOCKERS, &op->seen_seq, &look);
+    op->mg->getlocks--;
     if (result < 0)
         return result;
     struct wire_lock found = look->oldest;
@@ -324,7 +349,7 @@ may_yield int op_lock_chase(struct meta_op *op)
     if (op->value.bytes != sizeof chase)
         return -ERR_CORRUPT_WIRE;
     memcpy(&chase, op->value.data, sizeof chase);
-    int result = look_up(op, &op->seen_seq, &look);
+    int result = look_up(op, BLOCKERS_MAX, &op->seen_seq, &look);
     if (result < 0)
         return result;
     if (op->req->valid == LOCK_CALL_CLOSED) /* no steps are left, so no deadlock is chased */

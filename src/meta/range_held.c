@@ -45,10 +45,11 @@
 /* Of the pieces that a change reads, only the first and the last have ranges outside of its own. */
 enum { KEPT_MAX = 2 * RANGE_LOCKS_MAX, MADE_MAX = KEPT_MAX + RANGE_SET_ADDS };
 enum { RANGES_FREE = 1 << 14, RANGES_SLICE = 1 << 17 /* about a millisecond */ };
+enum { KEY_RANGES = 2 }; /* a key and a rank take the room of so many */
 enum { DEALT_MAX = (MADE_MAX + RANGE_LOCKS_MAX - 1) / RANGE_LOCKS_MAX };
 enum { CHANGE_BYTES = sizeof(struct disk_change) + META_KEY_PREFIX + PIECE_KEY_BYTES };
 static_assert(2 * RANGE_PIECE_MIN <= RANGE_LOCKS_MAX, "H3 holds for the halves of a piece");
-static_assert((RANGE_PIECES_MAX + DEALT_MAX + 1) * CHANGE_BYTES + sizeof(struct disk_lock_sum) +
+static_assert((RANGE_PIECES_MAX + DEALT_MAX + 2) * CHANGE_BYTES + sizeof(struct disk_lock_sum) +
                       MADE_MAX * sizeof(struct range_lock) <=
                   RANGE_RECORD_BYTES_MAX,
               "each change of one owner fits into a record");
@@ -64,16 +65,23 @@ int range_held_take(struct range_held *held, struct slice key, struct slice valu
     if (!meta_row_is_valid(key, value))
         return -ERR_CORRUPT_DISK;
     key_lock_owner(key, &held->owner);
+    held->is_reader = key_table(key) == META_TABLE_READER;
     held->sum = (struct disk_lock_sum){0};
     const uint32_t rest = value.bytes % sizeof held->locks.list[0];
-    take_list(&held->locks, value);
-    if (rest == sizeof held->sum)
+    const bool is_sum = value.bytes == sizeof held->sum;
+    take_list(&held->locks, slice_of(value.data, is_sum ? 0 : value.bytes));
+    if (is_sum)
         memcpy(&held->sum, value.data, sizeof held->sum);
     else if (rest == sizeof(struct disk_lock_rank))
         memcpy(&held->sum.rank, (const uint8_t *)value.data + value.bytes - rest,
                sizeof held->sum.rank);
-    const bool is_known = rest == 0 || env_level() >= FORMAT_LEVEL_PIECES;
+    const bool is_known = (rest == 0 && !held->is_reader) || env_level() >= FORMAT_LEVEL_PIECES;
     return is_known && held->sum.count <= RANGE_HELD_MAX ? 0 : -ERR_CORRUPT_DISK;
+}
+
+void range_held_key(const struct range_held *held, struct meta_key *ret_key)
+{
+    (held->is_reader ? key_reader : key_lock)(ret_key, held->pace->mg->id, held->ino, &held->owner);
 }
 
 uint64_t range_held_digest(const struct range_held *held)
@@ -85,6 +93,12 @@ uint64_t range_held_digest(const struct range_held *held)
 uint32_t range_held_rows_max(const struct range_held *held)
 {
     return range_held_has_pieces(held) ? 2 + held->sum.count / RANGE_PIECE_MIN : 1;
+}
+
+uint32_t range_held_weight(const struct range_held *held)
+{
+    const uint32_t count = held->sum.count + held->locks.count;
+    return count ? count + KEY_RANGES : 0;
 }
 
 /* ---- reading -------------------------------------------------------------------------------- */
@@ -345,24 +359,34 @@ static void put_list(const struct range_held *held, struct meta_txn *txn, struct
     txn_put(txn, key, slice_of(value, bytes + (rank.rank ? sizeof rank : 0)));
 }
 
+/* L10 in range_row.c */
+static bool only_reads(const struct range_held *held)
+{
+    const struct range_lock all = {0, RANGE_LAST_MAX, RANGE_SHARED, 0};
+    return held->locks.count > 0 && !range_locks_against(held->locks.list, held->locks.count, &all);
+}
+
 int range_held_set(struct range_held *held, struct meta_txn *txn, const struct range_lock *range,
-                   bool may_make_pieces)
+                   uint32_t may)
 {
     const uint32_t changes = txn->batch.count;
     const uint64_t before = range_held_digest(held);
     const bool has_pieces = range_held_has_pieces(held);
     struct meta_key key;
     int result = has_pieces ? -ENOLCK : range_locks_set(&held->locks, range);
-    if (result == -ENOLCK && (has_pieces || may_make_pieces))
+    if (result == -ENOLCK && (has_pieces || (may & RANGE_MAY_CUT)))
         result = set_in_pieces(held, txn, range);
     if (result < 0 || (range_held_digest(held) == before && txn->batch.count == changes))
         return result;
-    key_lock(&key, held->pace->mg->id, held->ino, &held->owner);
+    const bool is_reader = only_reads(held) && (held->is_reader || (may & RANGE_MAY_READ));
+    range_held_key(held, &key);
+    if (range_held_digest(held) == 0 || (before != 0 && is_reader != held->is_reader))
+        txn_del(txn, key_slice(&key));
+    held->is_reader = is_reader;
+    range_held_key(held, &key);
     if (range_held_has_pieces(held))
         txn_put(txn, key_slice(&key), slice_of(&held->sum, sizeof held->sum));
     else if (held->locks.count > 0)
         put_list(held, txn, key_slice(&key));
-    else
-        txn_del(txn, key_slice(&key));
     return 0;
 }

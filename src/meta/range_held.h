@@ -30,11 +30,13 @@ struct range_held {
     struct range_pace *pace; /* of the call that has read it */
     uint64_t ino;
     struct range_owner owner;
+    bool is_reader;           /* it is a row of READER, else of LOCK */
     struct disk_lock_sum sum; /* his rank, and the sum of his pieces; count 0: he has none, */
     struct range_locks locks; /* and these are his ranges */
 };
-/* Set all but pace and ino from a row of LOCK. -ERR_CORRUPT_DISK. */
+/* Set all but pace and ino from a row of LOCK or READER. -ERR_CORRUPT_DISK. */
 must_check int range_held_take(struct range_held *held, struct slice key, struct slice value);
+void range_held_key(const struct range_held *held, struct meta_key *ret_key);
 /* Do his ranges lie in pieces? */
 static inline bool range_held_has_pieces(const struct range_held *held)
 {
@@ -44,6 +46,9 @@ static inline bool range_held_has_pieces(const struct range_held *held)
 uint64_t range_held_digest(const struct range_held *held);
 /* How many rows he has at most, with his pieces. */
 uint32_t range_held_rows_max(const struct range_held *held);
+
+/* The room that his rows take, in ranges. */
+uint32_t range_held_weight(const struct range_held *held);
 
 /* His first range that does not allow the range to another owner. 1: there is one; 0: none. */
 may_yield must_check int range_held_against(const struct range_held *held,
@@ -63,10 +68,13 @@ may_yield must_check int range_held_add_bytes(const struct range_held *held,
                                               const struct range_lock *range, uint64_t *seen_seq,
                                               uint64_t *bytes);
 /* As range_locks_set, once in a transaction: change held, and put the rows that change into txn.
- * may_make_pieces: a row that gets too long may become pieces. -ENOLCK: there would be too many
- * ranges. After an error, txn must not be committed. */
+ * -ENOLCK: there would be too many ranges. After an error, txn must not be committed. */
+enum range_may {
+    RANGE_MAY_CUT = 1,  /* a row that gets too long may become pieces */
+    RANGE_MAY_READ = 2, /* a row with shared ranges only may become one of READER */
+};
 struct meta_txn;
 may_yield must_check int range_held_set(struct range_held *held, struct meta_txn *txn,
-                                        const struct range_lock *range, bool may_make_pieces);
+                                        const struct range_lock *range, uint32_t may);
 
 #endif

@@ -138,6 +138,17 @@ void range_waits_hold(struct range_waits *waits, uint64_t round, uint64_t ino,
     }
 }
 
+uint32_t range_waits_mode(const struct range_waits *waits, uint64_t round, uint64_t ino, bool flock)
+{
+    const struct range_wait *wait;
+    uint32_t mode = RANGE_FREE;
+    list_for_each (wait, &waits->list, link) {
+        if (wait->ino == ino && wait->owner.flock == flock && wait->blocked < round)
+            mode = MAX(mode, wait->range.mode);
+    }
+    return mode;
+}
+
 uint64_t range_waits_wanted(const struct range_waits *waits, uint64_t round, uint64_t ino,
                             const struct range_owner *holder, uint64_t from)
 {

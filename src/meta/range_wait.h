@@ -57,6 +57,9 @@ bool range_waits_age(struct range_waits *waits, range_late_fn fn, void *context)
 uint64_t range_waits_begin(struct range_waits *waits);
 void range_waits_hold(struct range_waits *waits, uint64_t round, uint64_t ino,
                       const struct range_owner *holder, const struct range_locks *locks);
+/* The strongest mode that one wants of this kind of locks who is not known to be blocked yet. */
+uint32_t range_waits_mode(const struct range_waits *waits, uint64_t round, uint64_t ino,
+                          bool flock);
 /* For a holder who is named in parts: the first byte, from `from` on, that he may keep from one who
  * is not known to be blocked yet. Beyond RANGE_LAST_MAX: there is none. */
 uint64_t range_waits_wanted(const struct range_waits *waits, uint64_t round, uint64_t ino,

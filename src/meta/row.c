@@ -7,29 +7,36 @@ static bool is_sized(struct slice value, uint32_t bytes)
     return !value.data || value.bytes == bytes; /* deleted, or as it must be */
 }
 
-static bool locks_are_valid(struct slice value)
+/* No range has a mode beyond mode_max. */
+static bool locks_are_valid(struct slice value, uint32_t mode_max)
 {
     struct range_locks locks;
     if (value.bytes == 0 || value.bytes > sizeof locks.list ||
         value.bytes % sizeof locks.list[0] != 0)
         return false;
     memcpy(locks.list, value.data, value.bytes);
-    return range_locks_are_valid(locks.list, value.bytes / sizeof locks.list[0]);
+    locks.count = value.bytes / sizeof locks.list[0];
+    for (uint32_t i = 0; i < locks.count; i++) {
+        if (locks.list[i].mode > mode_max)
+            return false;
+    }
+    return range_locks_are_valid(locks.list, locks.count);
+}
+
+static bool list_is_valid(struct slice value, uint32_t mode_max)
+{
+    if (value.bytes % sizeof(struct range_lock) == sizeof(struct disk_lock_rank))
+        value.bytes -= (uint32_t)sizeof(struct disk_lock_rank);
+    return locks_are_valid(value, mode_max);
 }
 
 static bool lock_row_is_valid(struct slice value)
 {
     struct disk_lock_sum sum;
-    struct disk_lock_rank rank = {0};
-    if (value.bytes == sizeof sum) {
-        memcpy(&sum, value.data, sizeof sum);
-        return sum.count > 0;
-    }
-    if (value.bytes % sizeof(struct range_lock) == sizeof rank) {
-        value.bytes -= (uint32_t)sizeof rank;
-        memcpy(&rank, (const uint8_t *)value.data + value.bytes, sizeof rank);
-    }
-    return rank.zero == 0 && locks_are_valid(value);
+    if (value.bytes != sizeof sum)
+        return list_is_valid(value, RANGE_EXCLUSIVE);
+    memcpy(&sum, value.data, sizeof sum);
+    return sum.count > 0;
 }
 
 static bool piece_is_valid(struct slice key, struct slice value)
@@ -39,7 +46,7 @@ static bool piece_is_valid(struct slice key, struct slice value)
         return false;
     if (!value.data)
         return true;
-    if (!locks_are_valid(value))
+    if (!locks_are_valid(value, RANGE_EXCLUSIVE))
         return false;
     memcpy(&last, (const uint8_t *)value.data + value.bytes - sizeof last, sizeof last);
     return last.last <= key_piece_seam(key);
@@ -100,6 +107,8 @@ bool meta_row_is_valid(struct slice key, struct slice value)
     case META_TABLE_LOCK:
         return (bytes == LOCK_KEY_BYTES || bytes == LASTING_KEY_BYTES) &&
                (!value.data || lock_row_is_valid(value));
+    case META_TABLE_READER:
+        return bytes == READER_KEY_BYTES && (!value.data || list_is_valid(value, RANGE_SHARED));
     case META_TABLE_PIECE:
         return piece_is_valid(key, value);
     case META_TABLE_SHARER:

@@ -192,27 +192,36 @@ static int resume_decided(struct meta_group *mg, struct slice key, struct slice 
     return 0;
 }
 
-/* Their owners may have died with the last primary. */
-static int sweep_locks(struct meta_group *mg, struct slice key, struct slice value)
-{
-    (void)key;
-    (void)value;
-    range_sweep(mg);
-    return 0;
-}
-
-/* The group has no inode yet, so none can be open: no grace time is needed. */
-static may_yield int end_grace_if_empty(struct meta_group *mg)
+/* 1: the table has a row; 0: none. */
+static may_yield int has_rows(struct meta_group *mg, enum meta_table table)
 {
     struct group_iter *iter = group_iter_new(mg->group);
     struct meta_key from, end;
     struct slice key, value;
     uint64_t seen_seq = 0;
-    key_table_only(&from, mg->id, META_TABLE_INODE);
-    key_table_only(&end, mg->id, META_TABLE_INODE + 1);
+    key_table_only(&from, mg->id, table);
+    key_table_only(&end, mg->id, table + 1);
     group_iter_seek(iter, key_slice(&from));
-    int result = group_iter_next(iter, key_slice(&end), &key, &value, &seen_seq);
+    const int result = group_iter_next(iter, key_slice(&end), &key, &value, &seen_seq);
     group_iter_free(iter);
+    return result;
+}
+
+/* Their owners may have died with the last primary. */
+static may_yield int sweep_locks(struct meta_group *mg)
+{
+    int result = has_rows(mg, META_TABLE_LOCK);
+    if (result == 0)
+        result = has_rows(mg, META_TABLE_READER);
+    if (result > 0)
+        range_sweep(mg);
+    return MIN(result, 0);
+}
+
+/* The group has no inode yet, so none can be open: no grace time is needed. */
+static may_yield int end_grace_if_empty(struct meta_group *mg)
+{
+    const int result = has_rows(mg, META_TABLE_INODE);
     if (result == 0)
         mg->grace_until_ns = mg->strangers_ns = 0;
     return MIN(result, 0);
@@ -302,7 +311,7 @@ int meta_serving(void *context, struct group *group)
     if (result >= 0)
         result = each_row(mg, META_TABLE_ORPHAN, orphan_adopt_row);
     if (result >= 0)
-        result = each_row(mg, META_TABLE_LOCK, sweep_locks);
+        result = sweep_locks(mg);
     if (result >= 0 && mg->root_missing) {
         int made = meta_root_make(mg);
         if (made < 0)

@@ -36,7 +36,7 @@ static void use_row(struct slice key, struct slice value)
     uint8_t past_table;
     if (meta_row_is_valid(key, value)) {
         uint8_t table = key_table(key);
-        if (table == META_TABLE_LOCK || table == META_TABLE_PIECE) {
+        if (table == META_TABLE_LOCK || table == META_TABLE_READER || table == META_TABLE_PIECE) {
             key_lock_owner(key, &range_owner);
             if (value.bytes != sizeof(struct disk_lock_sum))
                 use_locks(value);

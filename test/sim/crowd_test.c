@@ -161,6 +161,7 @@ static may_yield void looker_fiber(void *arg)
     struct range_rows *rows = range_rows_new(&pace, run->hoard);
     struct range_lock found;
     uint64_t seen_seq = 0;
+    range_rows_rivals(rows, false, all.mode);
     while (range_rows_next(rows, &seen_seq) > 0)
         EXPECT(range_held_against(&rows->held, &all, &seen_seq, &found) == 0);
     range_rows_free(rows);

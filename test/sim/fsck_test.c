@@ -379,6 +379,23 @@ static void locks(struct run *run)
     add_lock(run, 2);
 }
 static const struct range_lock in_piece = {.first = 9, .last = 19, .mode = RANGE_SHARED};
+static void add_reader(struct run *run, uint64_t session, const struct range_lock *lock)
+{
+    const struct range_owner owner = {.session = session};
+    struct edit *edit = add_edit(run);
+    key_reader(&edit->key, group_of(run, run->places.file), run->places.file, &owner);
+    set_value(edit, lock, sizeof *lock);
+}
+static void reader_excluded(struct run *run)
+{
+    add_lock(run, 1);
+    add_reader(run, 2, &in_piece);
+}
+static void reader_twice(struct run *run)
+{
+    add_lock(run, 1);
+    add_reader(run, 1, &(struct range_lock){.first = 10, .last = 19, .mode = RANGE_SHARED});
+}
 static void piece_alone(struct run *run)
 {
     const struct range_owner owner = {.session = 3};
@@ -476,6 +493,8 @@ static const struct {
     {xattrs, FSCK_XATTRS},
     {xattr_torn, FSCK_XATTR_TORN},
     {locks, FSCK_LOCKS},
+    {reader_excluded, FSCK_LOCKS},
+    {reader_twice, FSCK_LOCKS},
     {piece_locks, FSCK_LOCKS},
     {piece_alone, FSCK_ROW},
     {piece_differs, FSCK_ROW},

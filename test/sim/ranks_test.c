@@ -4,6 +4,7 @@
  * Method: scenes on two mounts. Virtual time; arguments: seeds (default: 1). */
 #include <stdlib.h>
 #include <sys/stat.h>
+#include <time.h>
 
 #include "client/client_internal.h"
 #include "cluster_fsck.h"
@@ -11,7 +12,9 @@
 #include "node/node_internal.h"
 
 enum { NODES = 3, MOUNTS = 2, HOLDER = 1, ASKER = 2, FIRST = 100 };
-enum { HOSTILE = 16, WAITERS = 300 };
+enum { HOSTILE = 16, WAITERS = 300, RANKS = 10000, PROBES = 1000, SLOWER = 5 };
+enum { FLIPS = 400, MISSES_PPM = 500000, FULL_MIN = 4096, FULL_MAX = 8192 };
+#define ENDED_NS (30 * NS_PER_S) /* by then the locks of a dead mount are swept */
 
 struct mount {
     struct sim_node *host;
@@ -27,6 +30,7 @@ struct run {
     uint64_t ino;
     uint32_t waiting; /* fibers */
     uint64_t owners;  /* the last number that one of them has taken */
+    clock_t alone;    /* CPU time of the probes on a file without other locks */
     const char *failed;
     int error;
     bool done;
@@ -131,6 +135,135 @@ static may_yield void queue_fiber(void *arg)
     run->done = true;
 }
 
+/* ---- readers --------------------------------------------------------------------------------- */
+
+static may_yield int set_byte(struct run *run, uint64_t owner, uint64_t at, uint32_t mode)
+{
+    const struct client_lock lock = {.owner = owner, .range = {at, at, mode, 0}};
+    return client_lock(run->mount->file, &lock, NULL);
+}
+
+static may_yield void flip_fiber(void *arg)
+{
+    struct run *run = arg;
+    for (uint32_t i = 0; i < FLIPS; i++)
+        CHECK(set_byte(run, HOLDER, 0, i % 2 ? RANGE_SHARED : RANGE_EXCLUSIVE));
+    run->waiting--;
+}
+
+static may_yield void getlock_fiber(void *arg)
+{
+    struct run *run = arg;
+    while (run->waiting > 1 && !run->failed) {
+        struct client_lock lock = {.owner = ASKER, .range = {0, 0, RANGE_EXCLUSIVE, 0}};
+        CHECK(client_getlock(run->mount->file, &lock));
+        EXPECT(lock.range.mode != RANGE_FREE);
+    }
+    run->waiting--;
+}
+
+/* L10 in meta/range_row.c. An owner changes his table while GETLOCK waits for the disk. */
+static may_yield void moving_fiber(void *arg)
+{
+    struct run *run = arg;
+    CHECK(set_byte(run, HOLDER, 0, RANGE_SHARED));
+    run->waiting = 2;
+    fiber_spawn("flip", flip_fiber, run);
+    getlock_fiber(run);
+    while (run->waiting > 0)
+        fiber_sleep(NS_PER_MS);
+    CHECK(set_byte(run, HOLDER, 0, RANGE_FREE));
+    run->done = true;
+}
+
+static may_yield clock_t probe(struct run *run)
+{
+    const clock_t before = clock();
+    for (uint32_t i = 0; i < PROBES && !run->failed; i++) {
+        CHECK(set_flock(run->mount->file, HOLDER, RANGE_SHARED));
+        CHECK(set_flock(run->mount->file, HOLDER, RANGE_FREE));
+    }
+    return clock() - before;
+}
+
+/* Each rank opens the file, and shares its lock. */
+static may_yield void job_fiber(void *arg)
+{
+    struct run *run = arg;
+    run->alone = probe(run);
+    for (uint64_t rank = 0; rank < RANKS && !run->failed; rank++) {
+        struct client_file *file;
+        CHECK(client_open(run->mount->client, &root, run->ino, &file));
+        CHECK(run->failed ? 0 : set_flock(file, FIRST + rank, RANGE_SHARED));
+    }
+    run->done = true;
+}
+
+static may_yield void writer_fiber(void *arg)
+{
+    struct run *run = arg;
+    const struct client_lock lock = flock_of(ASKER, RANGE_EXCLUSIVE);
+    struct client_patience patience;
+    client_patience_init(&patience);
+    CHECK(client_lock(run->mount->file, &lock, &patience));
+    CHECK(set_flock(run->mount->file, ASKER, RANGE_FREE));
+    run->waiting--;
+}
+
+/* On another mount. Each unlock begins a round for the writer. */
+static may_yield void beside_fiber(void *arg)
+{
+    struct run *run = arg;
+    EXPECT(set_flock(run->mount->file, ASKER, RANGE_EXCLUSIVE) == -EAGAIN);
+    CHECK(set_byte(run, ASKER, 0, RANGE_EXCLUSIVE));
+    CHECK(set_byte(run, ASKER, 0, RANGE_FREE));
+    run->waiting = 1;
+    fiber_spawn("writer", writer_fiber, run);
+    fiber_sleep(NS_PER_S);
+    EXPECT(probe(run) < SLOWER * run->alone && run->waiting == 1);
+    run->done = true;
+}
+
+static void job(struct run *run)
+{
+    on(run, 0, job_fiber);
+    on(run, 1, beside_fiber);
+    sim_node_crash(run->mounts[0].host);
+    sim_run_for(run->cluster.sim, ENDED_NS);
+    EXPECT(run->waiting == 0);
+}
+
+/* ---- room ------------------------------------------------------------------------------------ */
+
+static void set_full(struct run *run, bool is_full)
+{
+    for (uint32_t i = 0; i < NODES; i++)
+        sim_disk_set_full(run->cluster.sim, run->cluster.members[i].disk, is_full);
+    sim_run_for(run->cluster.sim, NS_PER_S);
+}
+
+/* L11. Locks get a part of the reserve, and an unlock gives its share back. */
+static may_yield void full_fiber(void *arg)
+{
+    struct run *run = arg;
+    uint64_t count = 0;
+    int result;
+    while ((result = set_byte(run, FIRST + count, 0, RANGE_SHARED)) == 0 && count < FULL_MAX)
+        count++;
+    EXPECT(result == -ENOLCK && count > FULL_MIN);
+    CHECK(set_byte(run, FIRST, 0, RANGE_FREE));
+    CHECK(set_byte(run, HOLDER, 1, RANGE_EXCLUSIVE));
+    EXPECT(set_byte(run, ASKER, 5, RANGE_EXCLUSIVE) == -ENOLCK);
+    run->done = true;
+}
+
+static may_yield void roomy_fiber(void *arg)
+{
+    struct run *run = arg;
+    CHECK(set_byte(run, ASKER, 5, RANGE_EXCLUSIVE));
+    run->done = true;
+}
+
 static bool run_seed(uint64_t seed, bool asked)
 {
     static struct run all, *run = &all;
@@ -143,6 +276,14 @@ static bool run_seed(uint64_t seed, bool asked)
         on(run, i, mount_fiber);
     }
     on(run, 1, queue_fiber);
+    cluster_set_misses(&run->cluster, MISSES_PPM);
+    on(run, 1, moving_fiber);
+    cluster_set_misses(&run->cluster, 0);
+    job(run);
+    set_full(run, true);
+    on(run, 1, full_fiber);
+    set_full(run, false);
+    on(run, 1, roomy_fiber);
     EXPECT(run->failed || cluster_fsck(&run->cluster, true, &found) == 0);
     return cluster_test_end(&run->cluster, seed, run->failed, run->error);
 }
