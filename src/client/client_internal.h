@@ -274,10 +274,10 @@ struct client_file {
     uint64_t stale_ns;
     uint64_t drops_ns; /* when its open was to drop old pages (K10 in known.c); 0: it was not */
     enum client_use use;
-    bool lost;             /* the connection broke: register again */
-    uint32_t errors_heard; /* of client_behind.errors, */
-    uint32_t writes_heard; /* and those that need fail no more write */
-    uint64_t locker;       /* the number of the last one that has asked by this file; 0: none */
+    bool lost;                 /* the connection broke: register again */
+    uint32_t errors_heard;     /* of client_behind.errors, */
+    uint32_t writes_heard;     /* and those that need fail no more write */
+    struct locker_name locker; /* the last one that has asked by this file */
 };
 /* answer: of the request that opened it. */
 struct client_file *client_file_new(struct client_inode *inode, const struct meta_call *answer);

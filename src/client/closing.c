@@ -21,7 +21,6 @@
 
 #include <string.h>
 
-#include "base/hash.h"
 #include "base/plant.h"
 
 /* If so many more files are closed than opened, the kernel has yet more to tell. */
@@ -37,13 +36,8 @@ void client_on_closes(struct client *client, client_closes_fn fn)
 
 void client_locks_may_end(const struct client_file *file)
 {
-    const uint64_t ino = file->inode->ino;
-    struct htable_node *node = htable_first(&file->client->locks.lockers, hash_u64(ino));
-    for (; node; node = htable_next(node)) {
-        struct client_locker *locker = container_of(node, struct client_locker, node);
-        if (locker->ino == ino && locker->row->open_id == file->open_id)
-            locker->is_closed = true;
-    }
+    for (struct client_locker *locker = NULL; (locker = locker_next_of(file, locker));)
+        locker->is_closed = true;
 }
 
 /* NULL: the owner has no lock. Good until the next yield. */
@@ -51,7 +45,7 @@ static struct client_locker *holder_of(struct client *client, const struct wire_
 {
     struct client_locker *locker =
         locker_find(client, req->ino, req->owner, req->flags & LOCK_CALL_FLOCK);
-    return locker && (locker->row->ending || locker_held(locker)->count > 0) ? locker : NULL;
+    return locker && (locker->row->ending || locker_held(locker).count > 0) ? locker : NULL;
 }
 
 /* A process that is being replaced reads no more requests. files: how many were open at first. */

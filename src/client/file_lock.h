@@ -12,7 +12,7 @@
 
 /* An owner of locks on a file, while he has some, asks for some, or gives them back. */
 struct client_locker {
-    struct htable_node node;       /* in client_locks.lockers, by inode */
+    struct htable_node node;       /* in client_locks.lockers, by inode and row->open_id */
     struct htable_node owner_node; /* in client_locks.owners, by inode and owner */
     struct client *client;
     uint64_t ino;
@@ -21,6 +21,7 @@ struct client_locker {
     bool flock;
     bool lasts;
     struct kept_locker *row;   /* what he has */
+    struct kept_list *list;    /* or NULL */
     uint32_t refs;             /* fibers at work */
     struct fiber_mutex asking; /* one request at a time, so that row says what the server has */
     const struct client_patience *asker; /* of the LOCK that is under way; or NULL */
@@ -28,6 +29,17 @@ struct client_locker {
     bool is_closed; /* a descriptor of the file by which he asked was closed, or may have been */
     bool orphan;    /* an earlier process has closed the file by which he asked */
     bool revived;   /* a cold start may have brought back what he had given back */
+};
+
+/* It stays valid when the locker has gone. */
+struct locker_name {
+    uint64_t owner;
+    uint64_t number; /* 0: none */
+};
+
+struct locker_ranges {
+    const struct range_lock *list;
+    uint32_t count;
 };
 
 struct client_lock_wait {
@@ -45,8 +57,9 @@ struct client_lock_wait {
 
 struct client_locks {
     struct htable lockers;
-    struct htable owners; /* the same lockers: a file may have thousands */
+    struct htable owners; /* the same lockers */
     uint32_t free;        /* a row in client_kept.lockers: index + 1, or 0 */
+    uint32_t free_list;   /* the same in client_kept.lists */
     struct list waits;    /* by number */
     uint64_t wait_numbers;
     uint64_t locker_numbers;
@@ -60,6 +73,13 @@ struct client_locks {
 
 struct client_locker *locker_find(const struct client *client, uint64_t ino, uint64_t owner,
                                   bool flock);
+/* The next of those who have asked last by this file. after: NULL at first. */
+struct client_locker *locker_next_of(const struct client_file *file,
+                                     const struct client_locker *after);
+/* The last one who has asked by this file; or NULL. He may have asked by another one since. */
+struct client_locker *locker_last_of(const struct client_file *file);
+/* He asks by the file with this id. */
+void locker_asks_by(struct client_locker *locker, uint64_t open_id);
 /* One without references. NULL: there are too many. */
 struct client_locker *locker_new(struct client *client, uint64_t ino,
                                  const struct client_lock *lock);
@@ -67,6 +87,10 @@ struct client_locker *locker_new(struct client *client, uint64_t ino,
 void locker_put(struct client_locker *locker);
 /* Lock locker->asking, and know then what he has. */
 may_yield void locker_begin(struct client_locker *locker);
+/* Within locker_begin, before a LOCK for this range. -ENOLCK: there is no room for the answer. */
+must_check int locker_make_room(struct client_locker *locker, const struct range_lock *range);
+/* His last LOCK has ended. */
+void locker_learn(struct client_locker *locker);
 /* All his locks are given back. */
 void locker_empty(struct client_locker *locker);
 /* This LOCK has left him with nothing. */
@@ -80,10 +104,17 @@ static inline uint64_t locker_told(const struct client_locker *locker)
 {
     return locker->row->told[locker->row->now];
 }
-/* His ranges. With locker_told: one range that covers them all. */
-static inline const struct range_locks *locker_held(const struct client_locker *locker)
+/* His ranges. With locker_told: one range that covers them all. list: the row's, or NULL. */
+static inline struct locker_ranges kept_locker_held(const struct kept_locker *row,
+                                                    const struct kept_list *list)
 {
-    return &locker->row->held[locker->row->now];
+    const uint32_t count = row->counts[row->now];
+    return (struct locker_ranges){count > KEPT_FEW ? list->many[row->now] : row->few[row->now],
+                                  count};
+}
+static inline struct locker_ranges locker_held(const struct client_locker *locker)
+{
+    return kept_locker_held(locker->row, locker->list);
 }
 /* The client begins: take over the lockers of an earlier process. */
 void lockers_restore(struct client *client);
@@ -92,7 +123,7 @@ void lockers_of_file(const struct client_file *file);
 /* An owner begins in a free row. */
 void kept_locker_begin(struct kept_locker *row, uint64_t ino, const struct client_lock *lock);
 /* If his last LOCK was answered, have the row say so. */
-void kept_locker_learn(struct kept_locker *row);
+void kept_locker_learn(struct kept_locker *row, struct kept_list *list);
 
 /* ---- locks (op_lock.c) ---------------------------------------------------------------------- */
 
@@ -100,8 +131,8 @@ void client_locks_init(struct client *client);
 /* Ask for all that is waited for again: nobody may have it in his queue any more. Give back
  * again what a cold start has brought back. */
 void client_locks_ask_again(struct client *client);
-/* The inode's files have been registered again: look whether its locks are still there. */
-may_yield void client_locks_check(struct client *client, uint64_t ino);
+/* The file has been registered again: look whether the locks by it are still there. */
+may_yield void client_locks_check(const struct client_file *file);
 /* The file is being closed for good: give back what was locked by it. */
 may_yield void client_locks_close(struct client_file *file);
 /* Does the wait close a circle (deadlock.c)? */

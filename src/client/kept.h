@@ -81,6 +81,7 @@ struct kept_read {
 enum { KEPT_READ_SETS = 512, KEPT_READ_WAYS = 8 };
 
 /* What an owner of locks on a file has (theory in locker.c). */
+enum { KEPT_FEW = 4 };
 struct kept_locker {
     uint64_t ino; /* written last; 0: free */
     uint64_t owner;
@@ -90,12 +91,18 @@ struct kept_locker {
     uint32_t lost;      /* he has not what he believes to have */
     uint32_t ending;    /* all his locks are being given back */
     uint32_t next_free; /* as in client_locks.free */
-    uint32_t now;       /* which of held is true; written last */
-    struct range_locks held[2];
-    uint64_t told[2];      /* by now, too: the digest that a server has told (O5); or 0 */
+    uint32_t list;      /* in client_kept.lists: index + 1, or 0 */
+    uint32_t now;       /* which of each pair is true; written last */
+    uint32_t counts[2]; /* of his ranges. More than KEPT_FEW are in his list. */
+    struct range_lock few[2][KEPT_FEW];
+    uint64_t told[2];      /* the digest that a server has told (O5); or 0 */
     struct kept_call call; /* the last LOCK */
 };
-enum { KEPT_LOCKERS = 32768 };
+struct kept_list {
+    uint32_t next_free; /* as in client_locks.free_list */
+    struct range_lock many[2][RANGE_LOCKS_MAX];
+};
+enum { KEPT_LOCKERS = 1 << 20, KEPT_LISTS = 32768 };
 
 /* Bytes that a program was told are written, and that are not on the servers yet (behind.c). */
 struct kept_run {
@@ -183,6 +190,7 @@ struct client_kept {
     uint32_t dirty_top; /* the greatest group that was ever dirty */
     uint32_t mtime_any;
     uint32_t lockers_top;   /* no row beyond was ever used */
+    uint32_t lists_top;     /* the same */
     uint32_t losses_top;    /* the same */
     uint32_t loss_unsynced; /* no syncfs has told of the last loss */
     uint32_t volume;        /* that the key sees, */
@@ -193,6 +201,7 @@ struct client_kept {
     struct kept_dirty dirty[MAP_GROUPS_MAX + 1];            /* by group */
     struct kept_loss losses[KEPT_LOSSES];
     struct kept_locker lockers[KEPT_LOCKERS];
+    struct kept_list lists[KEPT_LISTS];
     struct kept_steps steps;
     struct kept_behind behind;
 };

@@ -79,17 +79,18 @@ static void each_instruction(void **state)
 /* ---- an owner of locks ----------------------------------------------------------------------- */
 
 static const struct range_lock lock_calls[] = {
-    {0, 99, RANGE_EXCLUSIVE, 0},
-    {40, 59, RANGE_FREE, 0},
-    {50, 200, RANGE_SHARED, 0},
-    {0, RANGE_LAST_MAX, RANGE_FREE, 0},
+    {0, 99, RANGE_EXCLUSIVE, 0},  {40, 59, RANGE_FREE, 0},
+    {50, 200, RANGE_SHARED, 0},   {10, 19, RANGE_SHARED, 0},
+    {70, 79, RANGE_EXCLUSIVE, 0}, /* more than KEPT_FEW */
+    {90, 99, RANGE_FREE, 0},      {0, RANGE_LAST_MAX, RANGE_FREE, 0},
 };
 /* By done: what the server tells if the owner's ranges lie in pieces from the start (O5). */
-static const uint64_t told[ARRAY_COUNT(lock_calls) + 1] = {11, 13, 15, 17, 0};
+static const uint64_t told[ARRAY_COUNT(lock_calls) + 1] = {11, 13, 15, 17, 19, 21, 23, 0};
 static bool in_pieces;
 
 static struct locking {
     struct kept_locker row;
+    struct kept_list list;
     uint32_t done; /* calls that have happened at the server */
 } *locking;
 static uint64_t truth[ARRAY_COUNT(lock_calls) + 1]; /* by done: the digest of what he has */
@@ -110,7 +111,7 @@ static void lock_and_unlock(void)
         struct kept_call *call = kept_note_meta(RPC_LOCK, &req, &locking->row.call);
         __atomic_store_n(&locking->done, i + 1, __ATOMIC_RELEASE);
         kept_answer(call, 0, &ask, &rep);
-        kept_locker_learn(&locking->row);
+        kept_locker_learn(&locking->row, &locking->list);
     }
 }
 
@@ -118,7 +119,9 @@ static void lock_and_unlock(void)
 static void look_at_locker(void)
 {
     static struct kept_locker row;
+    static struct kept_list list;
     memcpy(&row, &locking->row, sizeof row);
+    memcpy(&list, &locking->list, sizeof list);
     if (row.ino == 0) {
         CHECK(locking->done == 0);
         return;
@@ -128,11 +131,11 @@ static void look_at_locker(void)
         row.call.rep.attr.change = in_pieces ? told[locking->done] : 0;
         row.call.state = KEPT_ANSWERED;
     }
-    kept_locker_learn(&row);
-    const struct range_locks *held = &row.held[row.now];
+    kept_locker_learn(&row, &list);
+    const struct locker_ranges held = kept_locker_held(&row, &list);
     CHECK(!row.lost && row.told[row.now] == (in_pieces ? told[locking->done] : 0));
-    CHECK(in_pieces ? held->count == (told[locking->done] != 0)
-                    : range_locks_digest(held->list, held->count) == truth[locking->done]);
+    CHECK(in_pieces ? held.count == (told[locking->done] != 0)
+                    : range_locks_digest(held.list, held.count) == truth[locking->done]);
 }
 
 static void locker_body(void)
@@ -144,8 +147,8 @@ static void locker_body(void)
     }
     steps = step_through(lock_and_unlock, look_at_locker);
     in_pieces = true;
-    *locking =
-        (struct locking){.row = {.ino = 5, .held[0] = {1, {lock_calls[0]}}, .told[0] = told[0]}};
+    *locking = (struct locking){
+        .row = {.ino = 5, .counts[0] = 1, .few[0] = {lock_calls[0]}, .told[0] = told[0]}};
     steps += step_through(lock_and_unlock, look_at_locker);
 }
 

@@ -9,8 +9,8 @@
  * that was sent for him. There is only one at a time (F2 in op_lock.c), so the row tells what the
  * server has, or might have:
  *
- *     call NONE       held is true
- *     call ANSWERED   held is true once the call is applied to it. Twice does no harm.
+ *     call NONE       the ranges are true
+ *     call ANSWERED   they are true once the call is applied to them. Twice does no harm.
  *     call SENT       ask the server whether it happened (kept_ask). If not, it never will.
  *
  * Invariants.
@@ -26,12 +26,14 @@
  *     servers keep his ranges in pieces (meta/range_held.c), and each answer tells the digest. The
  *     row has that, and one range that covers all. A digest is not believed before that call: it
  *     could be of ranges that O4 has brought back.
+ * O6. Most owners have one range, and a mount may have very many owners. So only KEPT_FEW ranges
+ *     lie in the row itself. Who has more, or may after his SENT call, has a *list* beside it.
  *
  * Requests of programs that had no answer are served again by the adapter. A lock that its owner
  * has already is given once more, and who waited waits on: the server kept his place in the queue.
  *
- * Limits. KEPT_LOCKERS owners of locks on a mount, or who ask for some: ENOLCK. The notes of O4
- * end with the process. */
+ * Limits. KEPT_LOCKERS owners of locks on a mount, or who ask for some, and KEPT_LISTS with
+ * lists: ENOLCK. The notes of O4 end with the process. */
 #include "client/client_internal.h"
 
 #include "base/assert.h"
@@ -100,28 +102,54 @@ void kept_locker_begin(struct kept_locker *row, uint64_t ino, const struct clien
     row->owner = lock->owner;
     row->flock = lock->flock;
     row->open_id = 0;
-    row->lost = row->ending = row->now = 0;
-    row->held[0].count = 0;
+    row->lost = row->ending = row->list = row->now = 0;
+    row->counts[0] = 0;
     row->told[0] = 0;
     row->call.state = KEPT_NONE;
     publish_ino(row, ino);
 }
 
-/* O5. held is not empty. */
-static void cover(struct range_locks *next, const struct range_locks *held,
-                  const struct range_lock *range)
+/* NULL: all are in use. */
+static struct kept_list *list_take(struct client *client)
 {
-    struct range_lock all = {held->list[0].first, held->list[held->count - 1].last, RANGE_SHARED,
-                             0};
+    struct client_kept *kept = client->options.kept;
+    if (!kept)
+        return mem_alloc(sizeof(struct kept_list));
+    if (client->locks.free_list > 0) {
+        struct kept_list *list = &kept->lists[client->locks.free_list - 1];
+        client->locks.free_list = list->next_free;
+        return list;
+    }
+    if (kept->lists_top == KEPT_LISTS)
+        return NULL;
+    publish(&kept->lists_top, kept->lists_top + 1);
+    return &kept->lists[kept->lists_top - 1];
+}
+
+/* No row names it. */
+static void list_give(struct client *client, struct kept_list *list)
+{
+    struct client_kept *kept = client->options.kept;
+    if (!kept) {
+        mem_free(list);
+        return;
+    }
+    list->next_free = client->locks.free_list;
+    client->locks.free_list = (uint32_t)(list - kept->lists) + 1;
+}
+
+/* O5. held is not empty. */
+static struct range_lock cover(struct locker_ranges held, const struct range_lock *range)
+{
+    struct range_lock all = {held.list[0].first, held.list[held.count - 1].last, RANGE_SHARED, 0};
     if (range->mode != RANGE_FREE) {
         all.first = MIN(all.first, range->first);
         all.last = MAX(all.last, range->last);
     }
-    next->list[0] = all;
-    next->count = 1;
+    return all;
 }
 
-void kept_locker_learn(struct kept_locker *row)
+void kept_locker_learn(struct kept_locker *row, struct kept_list *list)
 {
     const struct kept_call *call = &row->call;
     const struct wire_meta_req *req = &call->req.meta;
@@ -132,39 +160,83 @@ void kept_locker_learn(struct kept_locker *row)
     if (call->status < 0)
         return;
     const struct range_lock range = {.first = req->offset, .last = req->size, .mode = req->mode};
-    const struct range_locks *held = &row->held[row->now];
-    struct range_locks *next = &row->held[!row->now]; /* O2 */
+    const struct locker_ranges held = kept_locker_held(row, list);
     const bool was_told = row->told[row->now] != 0;
-    next->count = was_told ? 0 : held->count;
-    memcpy(next->list, held->list, next->count * sizeof held->list[0]);
-    const bool fits = !was_told && range_locks_set(next, &range) == 0;
+    struct range_locks next;
+    next.count = was_told ? 0 : held.count;
+    memcpy(next.list, held.list, next.count * sizeof next.list[0]);
+    const bool fits = !was_told && range_locks_set(&next, &range) == 0;
     const uint64_t told = fits ? 0 : call->rep.attr.change;
-    row->told[!row->now] = told;
-    if (told)
-        cover(next, held, &range);
-    else if (!fits && (!was_told || range.mode != RANGE_FREE))
+    if (told) {
+        next.list[0] = cover(held, &range);
+        next.count = 1;
+    } else if (!fits && (!was_told || range.mode != RANGE_FREE)) {
         row->lost = 1; /* no server answers so */
+    }
+    const uint32_t beside = !row->now;      /* O2 */
+    assert(list || next.count <= KEPT_FEW); /* O6 */
+    memcpy(next.count > KEPT_FEW ? list->many[beside] : row->few[beside], next.list,
+           next.count * sizeof next.list[0]);
+    row->counts[beside] = next.count;
+    row->told[beside] = told;
     publish(&row->now, !row->now);
 }
 
 /* ---- lockers ------------------------------------------------------------------------------ */
 
-static uint64_t owner_hash(uint64_t ino, uint64_t owner)
+/* number: of an owner, or of an open file. */
+static uint64_t hash_of(uint64_t ino, uint64_t number)
 {
-    return hash_u64(ino) ^ owner;
+    return hash_u64(ino) ^ number;
 }
 
 struct client_locker *locker_find(const struct client *client, uint64_t ino, uint64_t owner,
                                   bool flock)
 {
     struct htable_node *node;
-    for (node = htable_first(&client->locks.owners, owner_hash(ino, owner)); node;
+    for (node = htable_first(&client->locks.owners, hash_of(ino, owner)); node;
          node = htable_next(node)) {
         struct client_locker *locker = container_of(node, struct client_locker, owner_node);
         if (locker->ino == ino && locker->owner == owner && locker->flock == flock)
             return locker;
     }
     return NULL;
+}
+
+struct client_locker *locker_next_of(const struct client_file *file,
+                                     const struct client_locker *after)
+{
+    const uint64_t ino = file->inode->ino;
+    struct htable_node *node =
+        after ? htable_next(&after->node)
+              : htable_first(&file->client->locks.lockers, hash_of(ino, file->open_id));
+    for (; node; node = htable_next(node)) {
+        struct client_locker *locker = container_of(node, struct client_locker, node);
+        if (locker->ino == ino)
+            return locker;
+    }
+    return NULL;
+}
+
+struct client_locker *locker_last_of(const struct client_file *file)
+{
+    for (int flock = 0; flock < 2 && file->locker.number != 0; flock++) {
+        struct client_locker *locker =
+            locker_find(file->client, file->inode->ino, file->locker.owner, flock);
+        if (locker && locker->number == file->locker.number)
+            return locker;
+    }
+    return NULL;
+}
+
+void locker_asks_by(struct client_locker *locker, uint64_t open_id)
+{
+    struct htable *lockers = &locker->client->locks.lockers;
+    if (locker->row->open_id == open_id)
+        return;
+    htable_remove(lockers, &locker->node);
+    locker->row->open_id = open_id;
+    htable_insert(lockers, &locker->node, hash_of(locker->ino, open_id));
 }
 
 static struct client_locker *locker_add(struct client *client, struct kept_locker *row)
@@ -177,8 +249,8 @@ static struct client_locker *locker_add(struct client *client, struct kept_locke
     locker->number = ++client->locks.locker_numbers;
     locker->flock = row->flock;
     fiber_mutex_init(&locker->asking);
-    htable_insert(&client->locks.lockers, &locker->node, hash_u64(locker->ino));
-    htable_insert(&client->locks.owners, &locker->owner_node, owner_hash(row->ino, row->owner));
+    htable_insert(&client->locks.lockers, &locker->node, hash_of(row->ino, row->open_id));
+    htable_insert(&client->locks.owners, &locker->owner_node, hash_of(row->ino, row->owner));
     return locker;
 }
 
@@ -197,8 +269,39 @@ struct client_locker *locker_new(struct client *client, uint64_t ino,
 /* Has he anything, or may he? */
 static bool is_needed(const struct kept_locker *row)
 {
-    return row->held[row->now].count > 0 || row->lost || row->ending ||
-           row->call.state == KEPT_SENT;
+    return row->counts[row->now] > 0 || row->lost || row->ending || row->call.state == KEPT_SENT;
+}
+
+/* O6. Give back a list that he does not need. */
+static void trim(struct client_locker *locker)
+{
+    if (!locker->list || locker_held(locker).count > KEPT_FEW ||
+        locker->row->call.state == KEPT_SENT)
+        return;
+    publish(&locker->row->list, 0);
+    list_give(locker->client, locker->list);
+    locker->list = NULL;
+}
+
+int locker_make_room(struct client_locker *locker, const struct range_lock *range)
+{
+    const struct client_kept *kept = locker->client->options.kept;
+    const struct locker_ranges held = locker_held(locker);
+    struct range_lock next[KEPT_FEW + RANGE_SET_ADDS];
+    if (locker->list || range_list_set(held.list, held.count, range, next) <= KEPT_FEW)
+        return 0;
+    locker->list = list_take(locker->client);
+    if (!locker->list)
+        return -ENOLCK;
+    if (kept)
+        publish(&locker->row->list, (uint32_t)(locker->list - kept->lists) + 1);
+    return 0;
+}
+
+void locker_learn(struct client_locker *locker)
+{
+    kept_locker_learn(locker->row, locker->list);
+    trim(locker);
 }
 
 void locker_put(struct client_locker *locker)
@@ -208,6 +311,7 @@ void locker_put(struct client_locker *locker)
         return;
     htable_remove(&locker->client->locks.lockers, &locker->node);
     htable_remove(&locker->client->locks.owners, &locker->owner_node);
+    trim(locker);
     row_give(locker->client, locker->row);
     mem_free(locker);
 }
@@ -218,18 +322,19 @@ void locker_begin(struct client_locker *locker)
     if (locker->row->call.state != KEPT_SENT)
         return;
     kept_ask(locker->client, &locker->row->call, 0); /* O1 */
-    kept_locker_learn(locker->row);
+    locker_learn(locker);
 }
 
 void locker_empty(struct client_locker *locker)
 {
     struct kept_locker *row = locker->row;
-    row->held[!row->now].count = 0;
+    row->counts[!row->now] = 0;
     row->told[!row->now] = 0;
     publish(&row->now, !row->now);
     publish(&row->call.state, KEPT_NONE);
     publish(&row->lost, 0);
     publish(&row->ending, 0);
+    trim(locker);
 }
 
 /* ---- unlocks that may not be durable (O4) -------------------------------------------------- */
@@ -277,10 +382,12 @@ struct client_locker *locker_next_revived(struct client *client, uint32_t *index
 void lockers_restore(struct client *client)
 {
     struct client_kept *kept = client->options.kept;
+    bool *is_named = mem_zalloc(kept->lists_top + 1);
     for (uint32_t i = kept->lockers_top; i-- > 0;) {
         struct kept_locker *row = &kept->lockers[i];
+        struct kept_list *list = row->list ? &kept->lists[row->list - 1] : NULL;
         if (row->ino != 0)
-            kept_locker_learn(row);
+            kept_locker_learn(row, list);
         if (row->ino == 0 || !is_needed(row) || PLANT(CLIENT_LOCKERS_FORGOTTEN)) {
             row_give(client, row);
             continue;
@@ -289,17 +396,19 @@ void lockers_restore(struct client *client)
             slot_reserve(&client->meta_slots, row->call.req.meta.slot);
         struct client_locker *locker = locker_add(client, row);
         locker->orphan = locker->is_closed = true;
+        locker->list = list;
+        is_named[row->list] = true;
+        trim(locker);
     }
+    for (uint32_t number = kept->lists_top; number > 0; number--) {
+        if (!is_named[number])
+            list_give(client, &kept->lists[number - 1]);
+    }
+    mem_free(is_named);
 }
 
 void lockers_of_file(const struct client_file *file)
 {
-    struct htable_node *node;
-    uint64_t ino = file->inode->ino;
-    for (node = htable_first(&file->client->locks.lockers, hash_u64(ino)); node;
-         node = htable_next(node)) {
-        struct client_locker *locker = container_of(node, struct client_locker, node);
-        if (locker->ino == ino && locker->row->open_id == file->open_id)
-            locker->orphan = false;
-    }
+    for (struct client_locker *locker = NULL; (locker = locker_next_of(file, locker));)
+        locker->orphan = false;
 }

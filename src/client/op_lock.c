@@ -35,7 +35,6 @@
 #include "client/client_internal.h"
 
 #include "base/assert.h"
-#include "base/hash.h"
 #include "base/log.h"
 #include "base/mem.h"
 
@@ -75,7 +74,7 @@ static void put(struct client_locker *locker)
     const struct kept_locker *row = locker->row;
     if (locker->revived && locker->refs == 1) {
         locker->revived = false;
-        if (locker_held(locker)->count == 0 && !row->lost && !row->ending)
+        if (locker_held(locker).count == 0 && !row->lost && !row->ending)
             end(locker);
     }
     locker_put(locker);
@@ -115,10 +114,10 @@ static may_yield int locker_take(struct client_file *file, const struct client_l
     if (!locker)
         return -ENOLCK;
     locker->refs++;
-    locker->row->open_id = file->open_id;
+    locker_asks_by(locker, file->open_id);
     if (lock->range.mode != RANGE_FREE) /* Linux names no process with an unlock */
         locker->row->pid = lock->pid;
-    file->locker = locker->number;
+    file->locker = (struct locker_name){locker->owner, locker->number};
     *ret_locker = locker;
     return 0;
 }
@@ -141,8 +140,8 @@ static struct meta_call request_of(const struct client_locker *locker, enum rpc_
 
 static uint64_t digest_of(const struct client_locker *locker)
 {
-    const struct range_locks *held = locker_held(locker);
-    return locker_told(locker) ? locker_told(locker) : range_locks_digest(held->list, held->count);
+    const struct locker_ranges held = locker_held(locker);
+    return locker_told(locker) ? locker_told(locker) : range_locks_digest(held.list, held.count);
 }
 
 /* Send one LOCK, and remember what the owner has then. Within locker_begin. */
@@ -152,8 +151,8 @@ static may_yield int send(struct client_locker *locker, struct meta_call *meta)
     locker->asker = client_patience_now();
     int result = meta_call_plain(locker->client, NULL, meta);
     locker->asker = NULL;
-    kept_locker_learn(locker->row);
-    if (result >= 0 && locker_held(locker)->count == 0)
+    locker_learn(locker);
+    if (result >= 0 && locker_held(locker).count == 0)
         locker_note_return(locker, meta);
     return MIN(result, 0);
 }
@@ -163,7 +162,7 @@ static may_yield int ask(struct client_locker *locker, const struct range_lock *
                          uint32_t flags)
 {
     locker_begin(locker);
-    int result = locker->row->lost ? -EIO : 0;
+    int result = locker->row->lost ? -EIO : locker_make_room(locker, range);
     if (result == 0) {
         struct meta_call meta = request_of(locker, RPC_LOCK, range);
         meta.req.flags |= flags;
@@ -206,7 +205,7 @@ static may_yield int try_once(struct client_locker *locker, const struct range_l
 /* As flock(2): who is refused another mode has lost the old one. */
 static bool gives_way(const struct client_locker *locker)
 {
-    return locker->flock && locker_held(locker)->count > 0;
+    return locker->flock && locker_held(locker).count > 0;
 }
 
 /* ---- locking ------------------------------------------------------------------------------ */
@@ -217,7 +216,7 @@ static may_yield int wait_for(struct client_lock_wait *wait)
     struct client_patience *patience = wait->patience;
     for (;;) {
         wait->told = false;
-        locker->row->open_id = wait->open_id; /* another thread may have locked by another file */
+        locker_asks_by(locker, wait->open_id); /* another thread may have locked by another file */
         int result = ask(locker, &wait->range, META_LOCK_WAITS);
         if (result != -EAGAIN)
             return result;
@@ -241,11 +240,11 @@ static may_yield int wait_for(struct client_lock_wait *wait)
 /* F6. This request has failed. Is there no lock that he counts on? */
 static bool wants_nothing(const struct client_locker *locker, const struct range_lock *range)
 {
-    const struct range_locks *held = locker_held(locker);
+    const struct locker_ranges held = locker_held(locker);
     if (!locker->row->lost || locker->row->ending || locker->lasts)
         return false;
-    return held->count == 0 || (range->mode == RANGE_FREE && range->first <= held->list[0].first &&
-                                range->last >= held->list[held->count - 1].last);
+    return held.count == 0 || (range->mode == RANGE_FREE && range->first <= held.list[0].first &&
+                               range->last >= held.list[held.count - 1].last);
 }
 
 int client_lock(struct client_file *file, const struct client_lock *lock,
@@ -299,8 +298,8 @@ static bool find_own(const struct client_file *file, struct client_lock *lock)
     if (locker && locker_told(locker))
         return false;
     const struct range_lock any = {lock->range.first, lock->range.last, RANGE_EXCLUSIVE, 0};
-    const struct range_locks *held = locker ? locker_held(locker) : NULL;
-    const struct range_lock *own = held ? range_locks_against(held->list, held->count, &any) : NULL;
+    const struct locker_ranges held = locker ? locker_held(locker) : (struct locker_ranges){0};
+    const struct range_lock *own = range_locks_against(held.list, held.count, &any);
     if (own)
         lock->range = *own;
     return true;
@@ -396,7 +395,7 @@ static bool end_begin(struct client_locker *locker)
 {
     if (locker->row->ending)
         return true;
-    if (locker_held(locker)->count == 0 && !locker->row->lost && !is_asked_in_vain(locker))
+    if (locker_held(locker).count == 0 && !locker->row->lost && !is_asked_in_vain(locker))
         return false;
     end(locker);
     return true;
@@ -451,15 +450,9 @@ void client_unlock(struct client_file *file, uint64_t owner)
 /* Begin to give back what was locked by the file, and say whether somebody still does so. */
 static bool closing(const struct client_file *file)
 {
-    struct htable *lockers = &file->client->locks.lockers;
-    uint64_t ino = file->inode->ino;
-    struct htable_node *node;
     bool any = false;
-    for (node = htable_first(lockers, hash_u64(ino)); node; node = htable_next(node)) {
-        struct client_locker *locker = container_of(node, struct client_locker, node);
-        if (locker->ino == ino && locker->row->open_id == file->open_id)
-            any |= end_begin(locker);
-    }
+    for (struct client_locker *locker = NULL; (locker = locker_next_of(file, locker));)
+        any |= end_begin(locker);
     return any;
 }
 
@@ -467,7 +460,7 @@ void client_locks_close(struct client_file *file)
 {
     struct client *client = file->client;
     uint64_t deadline_ns = client_deadline_ns(client, env_now_ns());
-    while (client->locks.lockers.count > 0 && closing(file)) {
+    while (closing(file)) {
         if (!await_end(client, deadline_ns))
             break; /* its fiber goes on */
     }
@@ -475,19 +468,24 @@ void client_locks_close(struct client_file *file)
 
 /* ---- losses ------------------------------------------------------------------------------- */
 
-static struct client_locker *next_unchecked(const struct client *client, uint64_t ino,
-                                            uint64_t round)
+static bool is_unchecked(const struct client_locker *locker, uint64_t round)
 {
-    struct htable_node *node;
-    for (node = htable_first(&client->locks.lockers, hash_u64(ino)); node;
-         node = htable_next(node)) {
-        struct client_locker *locker = container_of(node, struct client_locker, node);
-        const struct kept_locker *row = locker->row;
-        bool any = locker_held(locker)->count > 0 || row->call.state == KEPT_SENT;
-        if (locker->ino == ino && locker->round < round && any && !row->lost && !row->ending)
-            return locker;
+    const struct kept_locker *row = locker->row;
+    const bool any = locker_held(locker).count > 0 || row->call.state == KEPT_SENT;
+    return locker->round < round && any && !row->lost && !row->ending;
+}
+
+/* Of those whom client_lock_lost asks. Each of the others is checked with his own file. */
+static struct client_locker *next_unchecked(const struct client_file *file, uint64_t round)
+{
+    struct client_locker *locker = locker_last_of(file);
+    if (locker && is_unchecked(locker, round))
+        return locker;
+    for (locker = NULL; (locker = locker_next_of(file, locker));) {
+        if (is_unchecked(locker, round))
+            break;
     }
-    return NULL;
+    return locker;
 }
 
 /* One question. False: no server has answered it. */
@@ -497,7 +495,7 @@ static may_yield bool check_once(struct client_locker *locker, int *ret_result)
     bool answered = true;
     *ret_result = 0;
     locker_begin(locker); /* his program may want it, and does not wait for long */
-    if (locker_held(locker)->count > 0) {
+    if (locker_held(locker).count > 0) {
         struct meta_call meta = request_of(locker, RPC_GETLOCK, &nothing);
         meta.req.change = digest_of(locker);
         meta.deadline_ns = env_now_ns() + CHECK_NS;
@@ -521,11 +519,11 @@ static may_yield void check(struct client_locker *locker)
                   (unsigned long long)locker->ino, locker->row->pid, error_name(result));
 }
 
-void client_locks_check(struct client *client, uint64_t ino)
+void client_locks_check(const struct client_file *file)
 {
-    uint64_t round = ++client->locks.rounds;
+    uint64_t round = ++file->client->locks.rounds;
     struct client_locker *locker;
-    while (client->locks.lockers.count > 0 && (locker = next_unchecked(client, ino, round))) {
+    while ((locker = next_unchecked(file, round))) {
         locker->round = round;
         locker->refs++;
         check(locker);
@@ -535,15 +533,11 @@ void client_locks_check(struct client *client, uint64_t ino)
 
 bool client_lock_lost(const struct client_file *file)
 {
-    const struct htable *lockers = &file->client->locks.lockers;
-    struct htable_node *node;
-    if (lockers->count == 0)
-        return false;
-    for (node = htable_first(lockers, hash_u64(file->inode->ino)); node; node = htable_next(node)) {
-        const struct client_locker *locker = container_of(node, struct client_locker, node);
-        const bool by_file =
-            locker->row->open_id == file->open_id || locker->number == file->locker;
-        if (by_file && locker->row->lost)
+    const struct client_locker *locker = locker_last_of(file);
+    if (locker && locker->row->lost)
+        return true;
+    for (locker = NULL; (locker = locker_next_of(file, locker));) {
+        if (locker->row->lost)
             return true;
     }
     return false;

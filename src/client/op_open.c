@@ -478,7 +478,7 @@ static may_yield void register_again(struct client_file *file)
     file->inode->unregistered -= file->unregistered;
     file->unregistered = false;
     waitq_wake_all(&file->inode->held.wait);
-    client_locks_check(file->client, file->inode->ino);
+    client_locks_check(file);
     bool is_gone = result == -ESTALE && file->access == META_STAYS; /* client_pin */
     if (result < 0 && !is_gone)
         log_warn("client-reopen", "ino=%llx error=%s effect=\"open file is not registered\"",

@@ -60,7 +60,7 @@ enum { HEAD_BYTES = 64 << 10 };                      /* a page, on any machine *
 #define FILE_BYTES ((off_t)(HEAD_BYTES + sizeof(struct client_kept)))
 /* The rows for locks are most of it, and few are ever used. */
 #define LOCKERS_AT  offsetof(struct client_kept, lockers)
-#define LOCKERS_END (LOCKERS_AT + KEPT_LOCKERS * sizeof(struct kept_locker))
+#define LOCKERS_END (offsetof(struct client_kept, lists) + KEPT_LISTS * sizeof(struct kept_list))
 
 static struct {
     const char *path;
@@ -163,7 +163,9 @@ static int head_write(const struct disk_cache_kept *head)
 static uint64_t kept_sum(const struct client_kept *kept)
 {
     const size_t lockers = MIN(kept->lockers_top, (uint32_t)KEPT_LOCKERS) * sizeof kept->lockers[0];
-    const uint64_t before = hash_bytes(kept, LOCKERS_AT + lockers, keep_layout());
+    const size_t lists = MIN(kept->lists_top, (uint32_t)KEPT_LISTS) * sizeof kept->lists[0];
+    const uint64_t before =
+        hash_bytes(kept->lists, lists, hash_bytes(kept, LOCKERS_AT + lockers, keep_layout()));
     return hash_bytes((const uint8_t *)kept + LOCKERS_END, sizeof *kept - LOCKERS_END, before) | 1;
 }
 

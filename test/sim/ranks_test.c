@@ -12,12 +12,13 @@
 #include "node/node_internal.h"
 
 enum { NODES = 3, MOUNTS = 2, HOLDER = 1, ASKER = 2, FIRST = 100 };
-enum { HOSTILE = 16, WAITERS = 300, RANKS = 10000, PROBES = 1000, SLOWER = 5 };
+enum { HOSTILE = 16, WAITERS = 300, RANKS = 34000, MANY = 3 * KEPT_FEW, PROBES = 1000, SLOWER = 5 };
 enum { FLIPS = 400, MISSES_PPM = 500000, FULL_MIN = 4096, FULL_MAX = 8192 };
 #define ENDED_NS (30 * NS_PER_S) /* by then the locks of a dead mount are swept */
 
 struct mount {
     struct sim_node *host;
+    struct client_kept *kept; /* the first one has it */
     struct client *client;
     struct map_client *map;
     struct client_file *file;
@@ -62,7 +63,11 @@ static may_yield void mount_fiber(void *arg)
 {
     struct run *run = arg;
     struct mount *mount = run->mount;
-    mount->client = cluster_client(&run->cluster, &mount->map);
+    const struct client_options options = {.kept = mount->kept};
+    if (mount->kept)
+        mount->kept->life++;
+    mount->client = cluster_client_as(&run->cluster, &options, &mount->map);
+    client_files_restored(mount->client);
     if ((mount->file = open_file(run)))
         run->ino = client_file_ino(mount->file);
     run->done = true;
@@ -224,13 +229,55 @@ static may_yield void beside_fiber(void *arg)
     run->done = true;
 }
 
+/* The new primary is asked once for each rank's file, and once for his lock. */
+static void primary_dies(struct run *run)
+{
+    const struct client *client = run->mounts[0].client;
+    const uint32_t primary = map_view_of_ino(map_client_view(client->map), run->ino)->primary - 1;
+    const uint64_t calls = client->stats.calls;
+    cluster_crash(&run->cluster, primary);
+    for (uint32_t i = 0; i < 20 && !run->failed; i++) {
+        sim_run_for(run->cluster.sim, NS_PER_S);
+        EXPECT(client->stats.calls - calls < 3 * RANKS);
+    }
+    EXPECT(client->stats.calls - calls >= 2 * RANKS && run->waiting == 1);
+    cluster_restart(&run->cluster, primary);
+}
+
 static void job(struct run *run)
 {
     on(run, 0, job_fiber);
     on(run, 1, beside_fiber);
+    primary_dies(run);
     sim_node_crash(run->mounts[0].host);
     sim_run_for(run->cluster.sim, ENDED_NS);
     EXPECT(run->waiting == 0);
+}
+
+/* ---- lists (O6 in client/locker.c) ----------------------------------------------------------- */
+
+static may_yield int set_many(struct run *run, uint64_t owner, uint32_t count, uint32_t mode)
+{
+    int result = 0;
+    for (uint64_t i = 0; i < count && result == 0; i++)
+        result = set_byte(run, owner, 2 * i, mode);
+    return result;
+}
+
+/* All lists but one seem to be in use. It serves one owner after the other. */
+static may_yield void lists_fiber(void *arg)
+{
+    struct run *run = arg;
+    run->mount->kept->lists_top = KEPT_LISTS - 1;
+    CHECK(set_many(run, HOLDER, MANY, RANGE_SHARED));
+    CHECK(set_many(run, ASKER, KEPT_FEW, RANGE_SHARED));
+    EXPECT(set_many(run, ASKER, MANY, RANGE_SHARED) == -ENOLCK);
+    CHECK(set_many(run, HOLDER, MANY - KEPT_FEW, RANGE_FREE));
+    CHECK(set_many(run, ASKER, MANY, RANGE_SHARED));
+    client_unlock(run->mount->file, ASKER);
+    CHECK(set_many(run, HOLDER, MANY, RANGE_SHARED));
+    client_unlock(run->mount->file, HOLDER);
+    run->done = true;
 }
 
 /* ---- room ------------------------------------------------------------------------------------ */
@@ -269,7 +316,7 @@ static bool run_seed(uint64_t seed, bool asked)
     static struct run all, *run = &all;
     struct fsck_counts found;
     (void)asked;
-    all = (struct run){0};
+    all = (struct run){.mounts[0].kept = cluster_kept_new(seed)};
     cluster_start_sized(&run->cluster, seed, NODES, 2, 1ull << 30);
     for (uint32_t i = 0; i < MOUNTS; i++) {
         run->mounts[i].host = cluster_host(&run->cluster, 1 + i);
@@ -279,13 +326,16 @@ static bool run_seed(uint64_t seed, bool asked)
     cluster_set_misses(&run->cluster, MISSES_PPM);
     on(run, 1, moving_fiber);
     cluster_set_misses(&run->cluster, 0);
+    on(run, 0, lists_fiber);
     job(run);
     set_full(run, true);
     on(run, 1, full_fiber);
     set_full(run, false);
     on(run, 1, roomy_fiber);
     EXPECT(run->failed || cluster_fsck(&run->cluster, true, &found) == 0);
-    return cluster_test_end(&run->cluster, seed, run->failed, run->error);
+    const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
+    cluster_kept_free(run->mounts[0].kept);
+    return passed;
 }
 
 int main(int argc, char **argv)

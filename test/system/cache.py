@@ -213,7 +213,8 @@ def append_through(demo, mount, name, fault):
             file.write(b"%9000d" % number)
             if number == 100:
                 fcntl.flock(file, fcntl.LOCK_EX)
-                fcntl.lockf(file, fcntl.LOCK_EX)
+                for at in range(0, 500, 2):  # a few ranges would fit into a page that has room
+                    fcntl.lockf(file, fcntl.LOCK_EX, 1, at)
         expect(demo, {name: b"".join(b"%9000d" % number for number in range(200))})
     check(read(os.path.join(mount.mnt, "data")) == read(os.path.join(demo.mnt, "data")), f"{name}: reads go on")
 
