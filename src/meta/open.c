@@ -15,6 +15,8 @@
 #include "meta/orphan.h"
 #include "meta/range_row.h"
 
+enum { EXPIRED_AT_ONCE = 8192 }; /* opens; the next ones go a millisecond later */
+
 /* A session that has something open here, or delegated directories. */
 struct meta_session {
     struct htable_node node; /* in service->sessions */
@@ -113,7 +115,7 @@ static void session_expired(struct timer *timer)
     struct meta_session *session = container_of(timer, struct meta_session, timer);
     struct list *link;
     uint32_t count = 0;
-    while ((link = list_pop_front(&session->opens))) {
+    while (count < EXPIRED_AT_ONCE && (link = list_pop_front(&session->opens))) {
         struct meta_open *open = list_entry(link, struct meta_open, link);
         struct meta_group *mg = open->opener->mg;
         const uint64_t ino = open->opener->ino;
@@ -125,6 +127,10 @@ static void session_expired(struct timer *timer)
     if (count > 0)
         log_info("meta-session-gone", "session=%llx open_files=%u", (unsigned long long)session->id,
                  count);
+    if (!list_empty(&session->opens)) { /* if it comes back now, it registers all files again */
+        timer_arm(timer, env_now_ns() + NS_PER_MS);
+        return;
+    }
     session->expired = true;
     session_free_unused(session);
 }

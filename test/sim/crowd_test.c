@@ -280,6 +280,18 @@ static void open_for_job(struct run *run, struct meta_group *mg)
     EXPECT(clock() - before < 3 * CLOCKS_PER_SEC);
 }
 
+/* The opens of a session that has ended go in several turns. */
+static may_yield void end_job(struct run *run, struct meta_group *mg)
+{
+    for (uint64_t id = 1; id <= OPENS; id++)
+        meta_open_add(mg, &(struct meta_opening){TAKER, run->other, id, META_READS});
+    meta_session_closed(mg->service, TAKER);
+    fiber_sleep(META_SESSION_GRACE_NS + NS_PER_MS / 2);
+    EXPECT(!meta_open_stands(mg, TAKER, run->other, 1) && meta_open_any(mg, run->other));
+    fiber_sleep(NS_PER_S);
+    EXPECT(!meta_open_any(mg, run->other));
+}
+
 /* On the primary. */
 static void crowd_fiber(void *arg)
 {
@@ -291,6 +303,7 @@ static void crowd_fiber(void *arg)
     if (run->failed)
         return;
     open_for_job(run, mg);
+    end_job(run, mg);
     for (uint64_t session = 1; session <= HOARDERS; session++)
         put_hoarder(run, mg, session);
     run->mg = mg;
