@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
-/* The part of the check about file locks (L1, L6 and L10 in range_row.c, H1 to H3 in range_held.c) and
- * shared write leases (L5 in writer.c). A lock whose file has gone is no finding, because it is
+/* The part of the check about file locks (L1, L6 and L10 in range_row.c, H1 to H3 in range_held.c)
+ * and shared write leases (L5 in writer.c). A lock whose file has gone is no finding, because it is
  * swept away when the cluster runs. */
 #include "meta/fsck_internal.h"
 

@@ -4,7 +4,7 @@
 
 /* What one owner has locked of one file, in one row or in pieces (theory in range_held.c).
  *
- * Errors of all functions that yield: those of group_iter_next and range_pace, -ERR_CORRUPT_DISK. */
+ * Errors of all that yields: those of group_iter_next and range_pace, -ERR_CORRUPT_DISK. */
 
 #include "meta/meta_internal.h"
 

@@ -41,7 +41,7 @@ void range_wake(struct meta_group *mg, uint64_t ino);
 void range_sweep(struct meta_group *mg);
 /* The same when a session has ended. */
 void range_session_ended(struct meta_group *mg, uint64_t session);
-/* What the group notes of such sessions, and of waiters: when it begins to serve, and once it is dead. */
+/* What the group notes of such sessions and of waiters: when it begins, and once it is dead. */
 void range_init(struct meta_group *mg);
 void range_forget(struct meta_group *mg);
 
