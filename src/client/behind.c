@@ -511,7 +511,7 @@ static void restore(struct client *client, struct behind_run *run)
     behind->disowned = behind->change == 0;
     inode->writes = run->kept->cap;
     if (run->commit->state == KEPT_SENT)
-        slot_reserve(&client->meta_slots, run->commit->req.meta.slot);
+        slot_reserve(&client->slots, run->commit);
     if (run->kept->mtime.ns > inode->mtime_lazy.ns) {
         client_inode_lazy_mtime(inode, run->kept->mtime);
         inode->mtime_at_ns = client_when_ns(client, run->kept->mtime);

@@ -15,14 +15,14 @@ enum { TIER_TIMEOUTS = 5 };
 #define WANTED_NS     (100 * NS_PER_MS) /* then a wait looks whether it is still wanted */
 #define TIER_PAUSE_NS (200 * NS_PER_MS)
 
-static int give_up(struct client *client, const struct map_ask *ask)
+static int give_up(struct client *client, const struct map_ask *ask, int last)
 {
     client->stats.timeouts++;
     if (ask->type == RPC_FEED_SUM || ask->type == RPC_STATFS)
         return -EIO; /* these go to all groups at once, and their callers do without */
     log_warn("client-timeout", "request=%s ino=%llx last=%s why=\"%s\" effect=\"no answer\"",
-             rpc_row(ask->type)->name, (unsigned long long)ask->ino, error_name(ask->last_error),
-             error_text(ask->last_error));
+             rpc_row(ask->type)->name, (unsigned long long)ask->ino, error_name(last),
+             error_text(last));
     return -EIO;
 }
 
@@ -106,6 +106,12 @@ void client_waited_in_vain(struct client *client, uint64_t replies, uint64_t beg
     client->silent |= client->replies == replies && env_now_ns() >= began_ns + CLIENT_ROOT_NS;
 }
 
+static uint64_t next_look_ns(uint64_t deadline_ns)
+{
+    const uint64_t look_ns = env_now_ns() + WANTED_NS;
+    return deadline_ns ? MIN(env_after_stop(deadline_ns), look_ns) : look_ns;
+}
+
 bool client_wait(struct waitq *wait, uint64_t deadline_ns)
 {
     if (client_patience_over(deadline_ns)) {
@@ -113,8 +119,7 @@ bool client_wait(struct waitq *wait, uint64_t deadline_ns)
             client_note_in_vain();
         return false;
     }
-    const uint64_t look_ns = env_now_ns() + WANTED_NS;
-    (void)waitq_wait(wait, deadline_ns ? MIN(env_after_stop(deadline_ns), look_ns) : look_ns);
+    (void)waitq_wait(wait, next_look_ns(deadline_ns));
     return true;
 }
 
@@ -232,7 +237,27 @@ static may_yield int call(struct client *client, struct map_ask *ask, enum call_
         return -EIO;
     if (result == -ERR_TIMED_OUT)
         client_waited_in_vain(client, replies, began_ns);
-    return result == -ERR_TIMED_OUT ? give_up(client, ask) : result;
+    return result == -ERR_TIMED_OUT ? give_up(client, ask, ask->last_error) : result;
+}
+
+int client_await_home(struct client *client, const struct map_ask *ask)
+{
+    const uint64_t replies = client->replies, began_ns = env_now_ns();
+    client->asking++;
+    while (!map_client_view(client->map) && !client_patience_over(ask->deadline_ns)) {
+        const uint64_t until_ns = next_look_ns(ask->deadline_ns);
+        map_client_poke(client->map);
+        if (map_client_wait_newer(client->map, 0, until_ns) < 0)
+            fiber_sleep_until(until_ns); /* it has not waited if all seeds have refused us */
+    }
+    client->asking--;
+    const struct map_view *view = map_client_view(client->map);
+    if (view)
+        return (int)map_view_of_ino(view, ask->ino)->id;
+    if (!client_is_due(ask->deadline_ns))
+        return -ERR_CANCELED;
+    client_waited_in_vain(client, replies, began_ns);
+    return give_up(client, ask, -ERR_STALE_MAP);
 }
 
 bool client_is_asking(const struct client *client)

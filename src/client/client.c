@@ -28,9 +28,9 @@
  *
  * Invariants.
  * I1. A mutating request keeps its (slot, slot_seq) through all repetitions, whichever server
- *     answers. No other request uses the slot meanwhile, and the sequence grows by one per request.
- *     Writes and punches of objects have slots of their own. A slot whose request was given up is
- *     not used again.
+ *     of its group answers. No other request uses the slot in that group meanwhile, and each
+ *     request has a greater number than the last. A slot is not used again if it has a change of
+ *     an object that was given up.
  * I2. A verb ends by io_timeout (unless hard) with an answer, or -EIO; transport errors and
  *     retry classes never reach the caller.
  * I3. Only known.c decides what may be used without asking a server.
@@ -69,8 +69,7 @@
  * connection or in a new epoch. The client dies: the next process continues its session
  * (kept.c), or servers drop it.
  *
- * Limits. 256 changes of metadata and 256 of objects at once (more wait); CLIENT_IO_MAX per read or
- * write.
+ * Limits. 256 changes at once in each group (more wait); CLIENT_IO_MAX per read or write.
  *
  * Not here. Caches that leases keep coherent, path permission checks (server or kernel), page
  * cache. */
@@ -154,8 +153,7 @@ struct client *client_new(struct rpc *rpc, struct map_client *map,
         client->options.io_timeout_ns = CLIENT_IO_TIMEOUT_NS;
     client->session = rpc_identity(rpc)->session;
     assert(client->session != 0);
-    slots_init(&client->meta_slots);
-    slots_init(&client->data_slots);
+    slots_init(&client->slots);
     htable_init(&client->inodes);
     list_init(&client->lazy);
     waitq_init(&client->lazy_wait);

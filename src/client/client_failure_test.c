@@ -76,7 +76,7 @@ static void object_once_body(void)
     fake.faults[RPC_OBJ_WRITE].count = 0;
     CHECK(last[0].slot == slot);
     CHECK(write_at(file, 0, bytes, 100) == 0);
-    CHECK(last[0].slot != slot && last[0].slot_seq == 1 && !(last[0].flags & OBJ_RETRY));
+    CHECK(last[0].slot != slot && !(last[0].flags & OBJ_RETRY));
     CHECK(client_release(file) == 0);
 }
 

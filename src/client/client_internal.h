@@ -47,8 +47,7 @@ struct client {
     struct map_asker asker;
     struct client_options options;
     uint64_t session;
-    struct client_slots meta_slots;
-    struct client_slots data_slots;
+    struct client_slots slots;
     struct htable inodes; /* struct client_inode by inode number */
     struct list lazy;     /* inodes with a modification time to be sent */
     struct waitq lazy_wait;

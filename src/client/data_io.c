@@ -158,16 +158,21 @@ static may_yield int send_change(struct client_inode *inode, struct map_ask *cal
     }
 }
 
-/* Writes that wait for the tier may hold all slots. NULL: the deadline has passed. */
-static may_yield struct client_slot *take_slot(struct client *client, uint64_t *deadline_ns)
+/* Writes that wait for the tier may hold all slots. False: the call's deadline has passed. */
+static may_yield bool take_slot(struct client *client, struct map_ask *call,
+                                struct client_slot *ret_slot)
 {
-    struct client_slot *slot;
+    bool taken;
     do {
         const uint64_t now_ns = env_now_ns();
-        slot = slot_take(&client->data_slots, *deadline_ns);
-        client_patience_excuse(client, now_ns, deadline_ns);
-    } while (!slot && !client_patience_over(*deadline_ns));
-    return slot;
+        const struct map_view *view = map_client_view(client->map);
+        const struct map_group *group =
+            view ? map_view_of_object(view, call->file, call->index) : NULL;
+        taken = slot_take_for_object(&client->slots, group ? group->id : 0, call->deadline_ns,
+                                     ret_slot);
+        client_patience_excuse(client, now_ns, &call->deadline_ns);
+    } while (!taken && !client_patience_over(call->deadline_ns));
+    return taken;
 }
 
 /* Change an object, exactly once: this function puts in file, session and slot. */
@@ -176,7 +181,7 @@ static may_yield int change_piece(struct client_inode *inode, enum rpc_type type
                                   struct buf_slice payload, uint64_t end_version)
 {
     struct client *client = inode->client;
-    struct client_slot *slot = NULL;
+    struct client_slot slot = {0}; /* that of an earlier process is not given back */
     int result = delegated_await_objects(inode);
     if (result < 0)
         return result;
@@ -202,23 +207,22 @@ static may_yield int change_piece(struct client_inode *inode, enum rpc_type type
         *req = kept->req.obj;
         req->flags |= OBJ_RETRY;
     } else {
-        slot = take_slot(client, &call.deadline_ns);
-        if (!slot)
+        if (!take_slot(client, &call, &slot))
             return -EIO;
         req->session = client->session;
         req->cap = inode->writes;
-        req->slot = slot->index;
-        req->slot_seq = slot->seq;
+        req->slot = slot.index;
+        req->slot_seq = slot.seq;
         kept = kept_note_obj(type, req);
     }
     result = send_change(inode, &call, req, end_version != 0);
     if (result != -ERR_CANCELED || type != RPC_OBJ_WRITE) /* the others may be done in part */
         inode->object_changes++;
     kept_answer(kept, result, &call, NULL);
-    if (slot && call.rpc.reply)
-        slot_give(&client->data_slots, slot);
-    else if (slot)
-        slot_retire(&client->data_slots, slot);
+    if (slot.seq != 0 && call.rpc.reply)
+        slot_give(&client->slots, slot);
+    else if (slot.seq != 0)
+        slot_retire(&client->slots, slot);
     map_ask_fini(&call);
     return result;
 }

@@ -27,7 +27,7 @@
  * P2. The slots of calls without an answer are used by nobody else until the call was repeated, or
  *     its request has ended.
  * P3. Numbers never come twice in a session: each process begins its own range (life), for
- *     sequence numbers of metadata slots, for data slots, for open files, and for waits for locks.
+ *     sequence numbers of requests, for data slots, for open files, and for waits for locks.
  * P4. Copies of calls that the dead process sent are received before the repetition, or never
  *     (I6 in net/rpc.c).
  * P6. Bytes that were taken over (behind.c) lie in runs here until they are on the servers. An
@@ -110,11 +110,11 @@ static bool holds_slot(const struct kept_call *call)
 /* Nobody will repeat this call of an earlier process. */
 static void slot_unreserve(struct client_work *work, uint32_t place)
 {
-    const struct kept_call *call = &work->kept->calls[place];
+    struct kept_call *call = &work->kept->calls[place];
     if ((work->used & 1u << place) || !holds_slot(call))
         return;
-    struct client_slots *slots = &work->client->meta_slots;
-    slot_give(slots, slot_by_index(slots, call->req.meta.slot));
+    slot_give(&work->client->slots, slot_of_call(call));
+    publish(&call->state, KEPT_NONE); /* the slot's next request may be noted beside it */
 }
 
 void client_work_end(struct client_work *work)
@@ -175,7 +175,7 @@ void client_work_reserve(struct client *client, struct kept_work *kept)
         if (kept->calls[i].state == KEPT_STEP)
             publish(&kept->calls[i].state, is_valid ? KEPT_ANSWERED : KEPT_NONE);
         if (holds_slot(&kept->calls[i]))
-            slot_reserve(&client->meta_slots, kept->calls[i].req.meta.slot);
+            slot_reserve(&client->slots, &kept->calls[i]);
     }
 }
 
@@ -310,6 +310,7 @@ bool client_work_has_sent(enum rpc_type type, uint64_t ino)
 
 void kept_ask(struct client *client, struct kept_call *call, uint64_t deadline_ns)
 {
+    const struct client_slot slot = slot_of_call(call);
     struct wire_meta_req req = call->req.meta;
     req.flags |= META_RETRY | META_ASK;
     req.name_bytes = req.name2_bytes = req.group_count = 0;
@@ -330,7 +331,7 @@ void kept_ask(struct client *client, struct kept_call *call, uint64_t deadline_n
         result = -EIO;
     map_ask_fini(&ask);
     kept_answer(call, MIN(result, 0), &ask, NULL);
-    slot_give(&client->meta_slots, slot_by_index(&client->meta_slots, req.slot));
+    slot_give(&client->slots, slot);
 }
 
 int kept_flush(struct client_inode *inode, const struct kept_call *call)
@@ -417,12 +418,18 @@ static uint32_t place_for_call(struct client_work *work)
     return place;
 }
 
-static void fill(struct kept_call *call, enum rpc_type type, const void *req, size_t bytes)
+static struct kept_call *fill(struct kept_call *call, enum rpc_type type, struct slice req,
+                              uint32_t slot_group)
 {
+    if (!call)
+        return NULL;
     publish(&call->state, KEPT_NONE);
+    __atomic_thread_fence(__ATOMIC_RELEASE);
     call->type = type;
-    memcpy(&call->req, req, bytes);
+    call->slot_group = slot_group;
+    memcpy(&call->req, req.data, req.bytes);
     publish(&call->state, KEPT_SENT);
+    return call;
 }
 
 /* The place of a new call of the fiber's work, with state KEPT_NONE. NULL: nobody wants to know. */
@@ -438,14 +445,6 @@ static struct kept_call *call_new(void)
     if (place == kept->count)
         publish(&kept->count, place + 1);
     work->used |= 1u << place;
-    return call;
-}
-
-static struct kept_call *note(enum rpc_type type, const void *req, size_t bytes)
-{
-    struct kept_call *call = call_new();
-    if (call)
-        fill(call, type, req, bytes);
     return call;
 }
 
@@ -467,18 +466,21 @@ struct kept_call *kept_note_step(const struct meta_call *meta, uint64_t number)
 }
 
 struct kept_call *kept_note_meta(enum rpc_type type, const struct wire_meta_req *req,
-                                 struct kept_call *own)
+                                 uint32_t group, struct kept_call *own)
 {
-    if (own) {
-        fill(own, type, req, sizeof *req);
-        return own;
-    }
-    return is_of_lease(type, req) ? NULL : note(type, req, sizeof *req);
+    struct kept_call *call = own ? own : is_of_lease(type, req) ? NULL : call_new();
+    return fill(call, type, slice_of(req, sizeof *req), group);
+}
+
+void kept_refused(struct kept_call *call)
+{
+    if (call)
+        publish(&call->state, KEPT_NONE);
 }
 
 struct kept_call *kept_note_obj(enum rpc_type type, const struct wire_obj_req *req)
 {
-    return note(type, req, sizeof *req);
+    return fill(call_new(), type, slice_of(req, sizeof *req), 0);
 }
 
 void kept_answer(struct kept_call *call, int status, const struct map_ask *ask,
@@ -612,11 +614,7 @@ void client_kept_begin(struct client *client)
     assert(kept->secret == client_secret(client) && kept->life > 0);
     uint64_t first = kept->life << LIFE_SHIFT; /* P3 */
     client->open_ids = first;
-    client->data_slots.next_index += first;
-    for (uint32_t i = 0; i < CLIENT_SLOTS; i++) {
-        client->meta_slots.all[i].seq = first;
-        client->data_slots.all[i].index += first;
-    }
+    slots_begin_at(&client->slots, first);
     client->locks.wait_numbers = first;
     if (kept->life == 1)
         return;

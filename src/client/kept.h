@@ -34,7 +34,10 @@ struct kept_call {
     uint32_t group; /* who answered, */
     uint32_t epoch; /* when, */
     uint32_t cold_starts;
-    uint64_t step; /* its number, of KEPT_STEP */
+    union {
+        uint32_t slot_group; /* of KEPT_SENT metadata: in which it has its slot */
+        uint64_t step;       /* its number, of KEPT_STEP */
+    };
     union {
         struct wire_meta_req meta;
         struct wire_obj_req obj;

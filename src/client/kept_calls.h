@@ -34,13 +34,15 @@ uint64_t kept_write_change(uint64_t ino, uint64_t change);
 /* Note whether a write reaches behind the end of its file. Returns whether any write of the
  * request has, also in an earlier process. */
 bool kept_write_grew(bool grows);
-/* A new call is about to be sent. own: where to note it, or NULL: with the fiber's work. Returns
- * that place, or NULL: nobody wants to know. */
+/* A new call is about to be sent to the group. own: where to note it, or NULL: with the fiber's
+ * work. Returns that place, or NULL: nobody wants to know. */
 struct kept_call *kept_note_meta(enum rpc_type type, const struct wire_meta_req *req,
-                                 struct kept_call *own);
+                                 uint32_t group, struct kept_call *own);
 struct kept_call *kept_note_obj(enum rpc_type type, const struct wire_obj_req *req);
 /* The same for a call that the step with this number has answered. Its state is KEPT_STEP. */
 struct kept_call *kept_note_step(const struct meta_call *meta, uint64_t number);
+/* The call has changed nothing, and gives its slot back. Its place may be noted anew. Or NULL. */
+void kept_refused(struct kept_call *call);
 /* It has ended, and its changes are noted. rep may be NULL, and so may call. */
 void kept_answer(struct kept_call *call, int status, const struct map_ask *ask,
                  const struct wire_meta_rep *rep);

@@ -39,7 +39,7 @@ static void make_call(void)
     const struct map_ask ask = {.answered_by_group = 1};
     struct client_work work;
     client_work_begin(&work, NULL, &shared->work);
-    struct kept_call *call = kept_note_meta(RPC_CREATE, &call_req, NULL);
+    struct kept_call *call = kept_note_meta(RPC_CREATE, &call_req, 1, NULL);
     __atomic_store_n(&shared->sent, 1, __ATOMIC_RELEASE);
     kept_answer(call, -EEXIST, &ask, &call_rep);
     __atomic_store_n(&shared->heard, 1, __ATOMIC_RELEASE);
@@ -108,7 +108,7 @@ static void lock_and_unlock(void)
             .size = lock_calls[i].last,
             .mode = lock_calls[i].mode,
         };
-        struct kept_call *call = kept_note_meta(RPC_LOCK, &req, &locking->row.call);
+        struct kept_call *call = kept_note_meta(RPC_LOCK, &req, 1, &locking->row.call);
         __atomic_store_n(&locking->done, i + 1, __ATOMIC_RELEASE);
         kept_answer(call, 0, &ask, &rep);
         kept_locker_learn(&locking->row, &locking->list);

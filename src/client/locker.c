@@ -393,7 +393,7 @@ void lockers_restore(struct client *client)
             continue;
         }
         if (row->call.state == KEPT_SENT)
-            slot_reserve(&client->meta_slots, row->call.req.meta.slot);
+            slot_reserve(&client->slots, &row->call);
         struct client_locker *locker = locker_add(client, row);
         locker->orphan = locker->is_closed = true;
         locker->list = list;

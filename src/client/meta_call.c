@@ -138,43 +138,41 @@ static int answered_before(struct meta_call *meta, const struct kept_call *kept)
     return kept->status;
 }
 
-/* Other changes may wait for a recall, and the recall for a batch of steps. So they leave a slot
- * for each batch. */
-static bool may_take_slot(const struct client *client, const struct meta_call *meta)
-{
-    const struct list *free = &client->meta_slots.free;
-    uint32_t count = 0;
-    if (!client->delegated || meta->type == RPC_BATCH)
-        return true;
-    for (const struct list *link = free->next; link != free && count <= KEPT_BATCHES;
-         link = link->next)
-        count++;
-    return count > KEPT_BATCHES;
-}
+/* What a change has while it is under way. */
+struct stamp {
+    struct client_slot slot; /* seq 0: none */
+    struct kept_call *kept;  /* its note; or NULL */
+};
 
-/* Give the request a slot: a new one, or that with which it was sent before. NULL: there is none
- * until the deadline. */
-static may_yield struct client_slot *number_request(struct client *client, struct meta_call *meta,
-                                                    struct kept_call **kept)
+/* Give the change a slot in the group that meta->call goes to, unless it has one there. Other
+ * changes may wait for a recall, and the recall for a batch of steps. So they leave a slot for each
+ * batch. Errors as client_call_change. */
+static may_yield int stamp_request(struct client *client, struct meta_call *meta,
+                                   struct stamp *stamp)
 {
-    if (*kept) {
-        meta->req = (*kept)->req.meta;
-        meta->req.flags |= META_RETRY;
-        return slot_by_index(&client->meta_slots, meta->req.slot);
+    const uint32_t spare = client->delegated && meta->type != RPC_BATCH ? KEPT_BATCHES : 0;
+    const int group = client_await_home(client, &meta->call);
+    if (group < 0)
+        return group;
+    if (stamp->slot.group == (uint32_t)group) {
+        if (stamp->kept)
+            stamp->kept->req.meta.shard = meta->req.shard;
+        return 0;
     }
-    client_linger_room(client);
-    while (!may_take_slot(client, meta)) {
-        if (waitq_wait(&client->meta_slots.wait, meta->deadline_ns) < 0 &&
-            !may_take_slot(client, meta))
-            return NULL;
+    if (stamp->slot.seq != 0) { /* X1 of shards.c */
+        kept_refused(stamp->kept);
+        slot_give(&client->slots, stamp->slot);
+        stamp->slot = (struct client_slot){0};
     }
-    struct client_slot *slot = slot_take(&client->meta_slots, meta->deadline_ns);
-    if (!slot)
-        return NULL;
-    meta->req.slot = (uint32_t)slot->index;
-    meta->req.slot_seq = slot->seq;
-    *kept = kept_note_meta(meta->type, &meta->req, meta->kept);
-    return slot;
+    if (!slot_take(&client->slots, (uint32_t)group, spare, meta->deadline_ns, &stamp->slot)) {
+        client_note_in_vain();
+        return -EIO;
+    }
+    meta->req.slot = (uint32_t)stamp->slot.index;
+    meta->req.slot_seq = stamp->slot.seq;
+    stamp->kept = kept_note_meta(meta->type, &meta->req, stamp->slot.group,
+                                 stamp->kept ? stamp->kept : meta->kept);
+    return 0;
 }
 
 /* What the request leans on is void, and nothing that was sent before happens any more (F3 in
@@ -224,24 +222,30 @@ static may_yield int call_shard(struct client *client, struct meta_call *meta)
     return client_call(client, &meta->call);
 }
 
-/* Send the request until a shard takes it (X1 of shards.c). kept: its note, or NULL. */
-static may_yield int call_shards(struct client *client, struct meta_call *meta,
-                                 struct kept_call *kept)
+/* Send the request until a shard takes it (X1 of shards.c). */
+static may_yield int call_shards(struct client *client, struct meta_call *meta, struct stamp *stamp)
 {
     for (uint32_t bounces = 0;; bounces++) {
         meta->call.ino = shard_ino(meta->req.ino, meta->req.shard);
-        int result = call_shard(client, meta);
-        if (result == -ERR_REVOKED && is_mutating(meta->type) && meta->call.attempts > 0 &&
-            !PLANT(CLIENT_DONE_UNASKED))
-            return ask_if_done(client, meta);
-        if (result != -ERR_ELSEWHERE || meta->type == RPC_GETATTR)
+        const bool has_stamp = bounces == 0 && stamp->slot.seq != 0; /* of an earlier process */
+        int result = is_mutating(meta->type) && !has_stamp ? stamp_request(client, meta, stamp) : 0;
+        if (result < 0)
+            return result;
+        announce_sync(client, meta);
+        const uint32_t pins = pins_flag(client, meta->type); /* no kept call has it */
+        meta->req.flags |= pins;
+        result = call_shard(client, meta);
+        const bool asks = result == -ERR_REVOKED && is_mutating(meta->type) &&
+                          meta->call.attempts > 0 && !PLANT(CLIENT_DONE_UNASKED);
+        if (asks)
+            result = ask_if_done(client, meta);
+        meta->req.flags &= ~pins;
+        if (asks || result != -ERR_ELSEWHERE || meta->type == RPC_GETATTR)
             return result;
         if (!shards_bounced(client, meta->own_ino, meta, bounces))
             return -EIO;
         map_ask_fini(&meta->call);
         meta->req.shard = shards_route(client, meta->own_ino, meta);
-        if (kept)
-            kept->req.meta.shard = meta->req.shard;
     }
 }
 
@@ -263,14 +267,15 @@ static may_yield int call_servers(struct client *client, struct meta_call *meta,
                                   struct kept_call *kept)
 {
     const uint64_t asked_ns = meta->asked_ns;
-    struct client_slot *slot = NULL;
+    struct stamp stamp = {.kept = kept};
     meta->req.shard = shards_route(client, meta->own_ino, meta);
-    if (is_mutating(meta->type)) {
-        slot = number_request(client, meta, &kept);
-        if (!slot)
-            return -EIO;
+    if (kept) {
+        stamp.slot = slot_of_call(kept);
+        meta->req = kept->req.meta;
+        meta->req.flags |= META_RETRY;
+    } else if (is_mutating(meta->type)) {
+        client_linger_room(client);
     }
-    announce_sync(client, meta);
     meta->call = (struct map_ask){
         .type = meta->type,
         .route = MAP_ROUTE_INO,
@@ -278,7 +283,7 @@ static may_yield int call_servers(struct client *client, struct meta_call *meta,
         .tail = {names, meta->value},
         .retry_flags = &meta->req.flags,
         .retry_flag = META_RETRY,
-        .forgotten_flag = slot && !is_guarded(meta) ? META_ASK : 0,
+        .forgotten_flag = is_mutating(meta->type) && !is_guarded(meta) ? META_ASK : 0,
         .deadline_ns = meta->deadline_ns,
         .leans_on = meta->leans_on,
     };
@@ -286,11 +291,9 @@ static may_yield int call_servers(struct client *client, struct meta_call *meta,
         meta->call.age_ns = &meta->req.age_ns;
         meta->call.happened_ns = asked_ns - meta->req.age_ns;
     }
-    const uint32_t pins = pins_flag(client, meta->type); /* no kept call has it */
-    meta->req.flags |= pins;
-    int result = call_shards(client, meta, kept);
-    meta->req.flags &= ~pins;
-    if (slot && meta->call.forgotten && says_undone(result))
+    int result = call_shards(client, meta, &stamp);
+    const bool has_slot = stamp.slot.seq != 0;
+    if (has_slot && meta->call.forgotten && says_undone(result))
         result = client_call_forgotten(&meta->call);
     bool acknowledged = result >= 0;
     if (acknowledged)
@@ -301,11 +304,11 @@ static may_yield int call_servers(struct client *client, struct meta_call *meta,
         pins_made_dir(client, meta);
     if (result == 0 && meta->rep.flush_ms > 0)
         client_flush_ahead(client, meta->rep.flush_ms * NS_PER_MS);
-    if (slot) {
+    if (has_slot) {
         if (acknowledged && meta->type != RPC_LOCK) /* no fsync waits for a lock */
             note_changes(client, meta, result == 0);
-        kept_answer(kept, result, &meta->call, &meta->rep);
-        slot_give(&client->meta_slots, slot);
+        kept_answer(stamp.kept, result, &meta->call, &meta->rep);
+        slot_give(&client->slots, stamp.slot);
         learn_dirs(client, meta, result == 0, asked_ns);
     }
     return result;

@@ -34,6 +34,8 @@ may_yield must_check int meta_call(struct client *client, const struct client_cr
 may_yield must_check int meta_call_shard(struct client *client, const struct client_cred *cred,
                                          struct meta_call *meta);
 void meta_call_fini(struct meta_call *meta);
+/* The group of ask->ino, once there is a map (call.c). Errors as client_call_change. */
+may_yield must_check int client_await_home(struct client *client, const struct map_ask *ask);
 /* The caller can do without: the call ends after CLIENT_OPTIONAL_NS, and nobody hears of that. */
 void meta_call_optional(struct meta_call *meta);
 bool attr_plausible(const struct wire_attr *attr);

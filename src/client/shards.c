@@ -19,7 +19,8 @@
  * callers who say that no program sees it (client_cred.echoes).
  *
  * Invariants.
- * X1. A request that a shard has refused has changed nothing. It goes on with the same slot.
+ * X1. A request that a shard has refused has changed nothing. It keeps its slot only if the next
+ *     shard is in the same group.
  * X2. A sum that is used has all changes of ours that have ended.
  * X3. An echo has no lease, so a kernel asks again before it shows times to a program.
  *

@@ -327,7 +327,7 @@ static void restore(struct client *client, struct step_batch *batch)
         publish(&kept->last, 0);
     }
     if (kept->call.state == KEPT_SENT)
-        slot_reserve(&client->meta_slots, kept->call.req.meta.slot);
+        slot_reserve(&client->slots, &kept->call);
     reader_init(&reader, kept->bytes + kept->sent, kept->used - kept->sent);
     while (wire_step_next(&reader, &step, &tail))
         group->taken++;

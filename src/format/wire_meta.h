@@ -24,7 +24,7 @@ enum {
     META_LABEL_MAX = 1024,           /* of a security label that something is made with */
     META_LINK_MAX = 65000,
     META_INLINE_MAX = 4096,
-    META_SLOTS_PER_SESSION = 256, /* concurrent mutating requests of one session */
+    META_SLOTS_PER_SESSION = 256, /* concurrent changes of one session in a group */
     META_GROUPS_MAX = 32,         /* supplementary groups sent with a request */
 };
 #define META_FILE_SIZE_MAX (1ull << 44) /* 16 TiB: 2^22 objects of 4 MiB */

@@ -316,7 +316,7 @@ static void next_process_fiber(void *arg)
     run->holder = cluster_client_as(&run->cluster, &options, &run->map);
     client_files_restored(run->holder);
     if (run->kept->life == 1)
-        run->holder->meta_slots.all[0].seq += UINT32_MAX + 1000ull;
+        run->holder->slots.seq += UINT32_MAX + 1000ull;
     (void)make(run, run->kept->life == 1 ? "first" : "second");
     run->done = true;
 }

@@ -1,0 +1,140 @@
+/* SPDX-License-Identifier: MIT */
+/* Goal: what waits for a silent group holds up nothing that needs only other groups.
+ * Method: the second of the fake servers stands still. Its group has some of the objects, and the
+ * inodes of one slot of the namespace. Crowds wait for it, and then one call needs the first
+ * server. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+
+#include <cmocka.h>
+
+#include "client/client_internal.h"
+#include "client/client_test_util.h"
+#include "format/disk_meta.h"
+
+enum { CROWD = 3 * META_SLOTS_PER_SESSION, BLOCK = 4096, SILENT_SLOT = 7 };
+#define SILENT_INO ((uint64_t)SILENT_SLOT << META_INO_BITS)
+#define SOON_NS    (50 * NS_PER_MS)
+
+static const struct client_setattr new_mode = {.valid = META_SET_MODE, .mode = 0700};
+static const uint8_t bytes[KEPT_LARGE_BYTES];
+
+static struct {
+    struct client *client;
+    struct client_file *file; /* its first object is in the silent group, */
+    struct client_file *well; /* and that of this one is not */
+    uint32_t begun;
+    uint32_t ended;
+} test;
+
+static void start(void)
+{
+    memset(&test, 0, sizeof test);
+    fake.meta_slots[SILENT_SLOT] = FAKE_DATA_GROUP_B;
+    test.client = fake_client(&options);
+    for (char name[2] = "a"; !test.file || !test.well; name[0]++) {
+        struct client_file *file = create(test.client, name);
+        const struct file_id id = client_inode_object(file->inode, 0);
+        const bool is_silent = map_view_of_object(&fake.view, id, 0)->id == FAKE_DATA_GROUP_B;
+        *(is_silent ? &test.file : &test.well) = file;
+    }
+    CHECK(write_at(test.file, CROWD * BLOCK, bytes, BLOCK) == 0 && client_fsync(test.file) == 0);
+    CHECK(write_at(test.well, CROWD * BLOCK, bytes, BLOCK) == 0 && client_fsync(test.well) == 0);
+    sim_pause(fake.server[1], true);
+}
+
+static void gather_crowd(fiber_fn fn)
+{
+    for (uint32_t i = 0; i < CROWD; i++)
+        fiber_spawn("crowd", fn, NULL);
+    fiber_sleep(NS_PER_S);
+    CHECK(test.begun == CROWD && test.ended == 0);
+}
+
+static void end_crowd(void)
+{
+    sim_pause(fake.server[1], false);
+    fiber_sleep(5 * NS_PER_S);
+    CHECK(test.ended == CROWD);
+}
+
+/* ---- slots ----------------------------------------------------------------------------------- */
+
+static void change_fiber(void *arg)
+{
+    struct wire_attr attr;
+    const uint64_t ino = SILENT_INO + test.begun++;
+    CHECK(client_setattr(test.client, &fake_cred, ino, &new_mode, &attr) < 0);
+    test.ended++;
+}
+
+static void changes_body(void)
+{
+    struct wire_attr attr;
+    start();
+    gather_crowd(change_fiber);
+    const uint64_t start_ns = env_now_ns();
+    CHECK(client_setattr(test.client, &fake_cred, CFS_ROOT_INO, &new_mode, &attr) == 0);
+    CHECK(env_now_ns() < start_ns + SOON_NS);
+}
+
+static void changes_pass_a_crowd(void **state)
+{
+    fake_play(1, changes_body);
+}
+
+/* The last process has left a request in each slot of the silent group. */
+static void reserved_body(void)
+{
+    static struct kept_call calls[CLIENT_SLOTS];
+    struct client_slot slot;
+    struct wire_attr attr;
+    start();
+    for (uint32_t i = 0; i < CLIENT_SLOTS; i++) {
+        const struct wire_meta_req req = {.ino = SILENT_INO, .slot = i, .slot_seq = i + 1};
+        slot_reserve(&test.client->slots,
+                     kept_note_meta(RPC_SETATTR, &req, FAKE_DATA_GROUP_B, &calls[i]));
+    }
+    const uint64_t end_ns = env_now_ns() + SOON_NS;
+    CHECK(client_setattr(test.client, &fake_cred, CFS_ROOT_INO, &new_mode, &attr) == 0);
+    CHECK(env_now_ns() < end_ns);
+    CHECK(!slot_take(&test.client->slots, FAKE_DATA_GROUP_B, 0, end_ns, &slot));
+    slot_give(&test.client->slots, slot_of_call(&calls[70]));
+    CHECK(slot_take(&test.client->slots, FAKE_DATA_GROUP_B, 0, 0, &slot) && slot.index == 70);
+}
+
+static void slots_are_reserved_by_group(void **state)
+{
+    fake_play(1, reserved_body);
+}
+
+static void write_fiber(void *arg)
+{
+    CHECK(write_at(test.file, (uint64_t)BLOCK * test.begun++, bytes, BLOCK) == 0);
+    test.ended++;
+}
+
+static void writes_body(void)
+{
+    start();
+    gather_crowd(write_fiber);
+    const uint64_t start_ns = env_now_ns();
+    CHECK(write_at(test.well, 0, bytes, BLOCK) == 0 && env_now_ns() < start_ns + SOON_NS);
+    end_crowd();
+}
+
+static void writes_pass_a_crowd(void **state)
+{
+    fake_play(2, writes_body);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(changes_pass_a_crowd),
+        cmocka_unit_test(slots_are_reserved_by_group),
+        cmocka_unit_test(writes_pass_a_crowd),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
