@@ -20,6 +20,7 @@
  *   cache.c       file data on a local disk
  *   held*.c       write leases, and pages that a kernel may keep
  *   inode.c       inodes that are open or changed, lazy modification times
+ *   lazy.c        when those times go out
  *   dirty.c       what an fsync has to cover, also of closed files
  *   dropped.c     changes whose program was killed
  *   kept.c        what the next process needs to continue the session
@@ -155,8 +156,7 @@ struct client *client_new(struct rpc *rpc, struct map_client *map,
     assert(client->session != 0);
     slots_init(&client->slots);
     htable_init(&client->inodes);
-    list_init(&client->lazy);
-    waitq_init(&client->lazy_wait);
+    lazy_init(&client->lazy);
     list_init(&client->changed);
     list_init(&client->lost);
     htable_init(&client->unsynced.rows);
@@ -185,7 +185,7 @@ struct client *client_new(struct rpc *rpc, struct map_client *map,
     rpc_register(rpc, RPC_REMOVED, pins_serve_removed, client);
     rpc_register(rpc, RPC_LOCK_CALL, client_serve_lock_call, client);
     fiber_spawn("client-map", map_fiber, client);
-    fiber_spawn("client-lazy", client_lazy_fiber, client);
+    fiber_spawn("client-lazy", lazy_fiber, client);
     fiber_spawn("client-linger", client_linger_fiber, client);
     fiber_spawn("client-reassert", reassert_fiber, client);
     return client;
@@ -196,7 +196,7 @@ enum { GIVERS = 32 }; /* write leases that are given back at once */
 static struct client_inode *lazy_find(struct client *client)
 {
     struct client_inode *inode;
-    list_for_each (inode, &client->lazy, lazy_link) {
+    list_for_each (inode, &client->lazy.inodes, lazy.link) {
         if (inode->mtime_lazy.ns)
             return inode;
     }

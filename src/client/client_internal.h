@@ -16,6 +16,7 @@
 #include "client/held.h"
 #include "client/kept_calls.h"
 #include "client/known.h"
+#include "client/lazy.h"
 #include "client/meta_call.h"
 #include "client/past.h"
 #include "client/pins.h"
@@ -49,8 +50,7 @@ struct client {
     uint64_t session;
     struct client_slots slots;
     struct htable inodes; /* struct client_inode by inode number */
-    struct list lazy;     /* inodes with a modification time to be sent */
-    struct waitq lazy_wait;
+    struct client_lazy lazy;
     struct list changed; /* inodes with changes that may not be durable, open or closed */
     struct list lost;    /* closed inodes with changes that may have been lost */
     uint32_t lingering_count;
@@ -149,7 +149,6 @@ may_yield must_check int client_call_optional(struct client *client, struct map_
 
 struct client_inode {
     struct htable_node node;  /* in client->inodes */
-    struct list lazy_link;    /* in client->lazy */
     struct list changed_link; /* in client->changed, or, if it is lost, in client->lost */
     struct client *client;
     uint64_t ino;
@@ -183,7 +182,7 @@ struct client_inode {
     struct file_time mtime_lazy;    /* to be sent; 0: none */
     uint64_t mtime_at_ns;           /* when that was, by env_now_ns, */
     uint64_t mtime_change;          /* and attr.change then */
-    uint64_t lazy_due_ns;
+    struct inode_lazy lazy;
     uint8_t *inline_data; /* META_INLINE_MAX bytes; NULL: not cached */
     uint64_t inline_at_ns;
     uint64_t inline_change; /* attr.change the bytes belong to */
@@ -244,8 +243,6 @@ struct file_time client_now(const struct client *client);
 uint64_t client_when_ns(const struct client *client, struct file_time then);
 /* Serve a server's RECALL. */
 may_yield void client_serve_recall(void *context, struct rpc_request *request);
-/* Fiber: sends lazy modification times. */
-may_yield void client_lazy_fiber(void *arg);
 
 /* ---- open files (op_open.c) ------------------------------------------------------------------ */
 

@@ -41,6 +41,7 @@ static void start(void)
     }
     CHECK(write_at(test.file, CROWD * BLOCK, bytes, BLOCK) == 0 && client_fsync(test.file) == 0);
     CHECK(write_at(test.well, CROWD * BLOCK, bytes, BLOCK) == 0 && client_fsync(test.well) == 0);
+    fiber_sleep(2 * CLIENT_LAZY_NS); /* nothing is kept back any more */
     sim_pause(fake.server[1], true);
 }
 
@@ -129,12 +130,77 @@ static void writes_pass_a_crowd(void **state)
     fake_play(2, writes_body);
 }
 
+/* ---- what is kept back ----------------------------------------------------------------------- */
+
+static struct file_time keep_time_back(uint64_t ino)
+{
+    struct client_inode *inode = client_inode_take(test.client, ino);
+    const struct file_time now = client_now(test.client);
+    client_inode_lazy_mtime(inode, now);
+    client_inode_put(inode);
+    return now;
+}
+
+static void check_time_goes_out(void)
+{
+    const uint64_t ino = client_file_ino(test.well);
+    fiber_sleep(SOON_NS);
+    const struct file_time mtime = keep_time_back(ino);
+    fiber_sleep(CLIENT_LAZY_NS + SOON_NS);
+    CHECK(fake.inodes[ino].mtime.ns == mtime.ns);
+}
+
+/* A long silence costs only one time of the group in each io_timeout. */
+static void times_body(void)
+{
+    uint32_t left = 0;
+    start();
+    for (uint32_t i = 0; i < CROWD; i++)
+        (void)keep_time_back(SILENT_INO + i);
+    check_time_goes_out();
+    fiber_sleep(CLIENT_IO_TIMEOUT_NS);
+    for (uint32_t i = 0; i < CROWD; i++)
+        left += client_inode_find(test.client, SILENT_INO + i) != NULL;
+    CHECK(left == CROWD - 1);
+    check_time_goes_out();
+}
+
+static void times_pass_a_silent_group(void **state)
+{
+    fake_play(3, times_body);
+}
+
+static void start_keeping_back(void)
+{
+    fake.free_bytes = 1ull << 40;
+    start();
+    while (!behind_is_plenty(test.client))
+        fiber_sleep(SOON_NS);
+}
+
+/* Both inodes are in the same group. The bytes of one wait for the silent group. */
+static void time_after_bytes_body(void)
+{
+    start_keeping_back();
+    CHECK(write_at(test.file, 0, bytes, BLOCK) == 0);
+    check_time_goes_out();
+    CHECK(test.file->inode->mtime_lazy.ns != 0);
+    sim_pause(fake.server[1], false);
+    fiber_sleep(NS_PER_S);
+    CHECK(test.file->inode->mtime_lazy.ns == 0);
+}
+
+static void times_pass_waiting_bytes(void **state)
+{
+    fake_play(4, time_after_bytes_body);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(changes_pass_a_crowd),
-        cmocka_unit_test(slots_are_reserved_by_group),
-        cmocka_unit_test(writes_pass_a_crowd),
+        cmocka_unit_test(changes_pass_a_crowd),     cmocka_unit_test(slots_are_reserved_by_group),
+        cmocka_unit_test(writes_pass_a_crowd),      cmocka_unit_test(times_pass_a_silent_group),
+        cmocka_unit_test(times_pass_waiting_bytes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -37,7 +37,7 @@ struct client_inode *client_inode_take(struct client *client, uint64_t ino)
         fiber_mutex_init(&inode->append_lock);
         held_init(&inode->held);
         behind_init(&inode->behind);
-        list_init(&inode->lazy_link);
+        list_init(&inode->lazy.link);
         list_init(&inode->changed_link);
         htable_insert(&client->inodes, &inode->node, hash_u64(ino));
     }
@@ -57,7 +57,7 @@ void client_inode_free(struct client_inode *inode)
     client_linger_end(inode);
     loss_forget(inode);
     list_remove(&inode->changed_link);
-    list_remove(&inode->lazy_link);
+    list_remove(&inode->lazy.link);
     htable_remove(&inode->client->inodes, &inode->node);
     mem_free(inode->inline_data);
     mem_free(inode->dirty);
@@ -70,7 +70,7 @@ void client_inode_put(struct client_inode *inode)
     if (--inode->refs > 0)
         return;
     if (inode->mtime_lazy.ns)
-        return; /* the lazy fiber will come by, and put it again */
+        return; /* a sender of lazy.c will come by, and put it again */
     if (inode->dirty_count || inode->behind.unheard)
         client_linger(inode);
     else
@@ -113,15 +113,6 @@ int client_inode_refresh(struct client_inode *inode)
     return meta_call_attr(inode->client, NULL, &meta, &attr);
 }
 
-static void send_later(struct client_inode *inode)
-{
-    if (!list_empty(&inode->lazy_link))
-        return; /* the lazy fiber will come by */
-    inode->lazy_due_ns = env_now_ns() + CLIENT_LAZY_NS;
-    list_push_back(&inode->client->lazy, &inode->lazy_link);
-    waitq_wake_all(&inode->client->lazy_wait);
-}
-
 void client_inode_lazy_mtime(struct client_inode *inode, struct file_time mtime)
 {
     assert(mtime.ns > 0);
@@ -129,7 +120,7 @@ void client_inode_lazy_mtime(struct client_inode *inode, struct file_time mtime)
     inode->mtime_at_ns = env_now_ns();
     inode->mtime_change = inode->attr.change;
     kept_mtime_note(inode);
-    send_later(inode);
+    lazy_send_later(inode);
 }
 
 /* Has the server refused the late time, because an earlier write of ours came just before it?
@@ -160,13 +151,13 @@ static may_yield int send_late_once(struct client_inode *inode, uint32_t flags)
     if (result == 0 && is_crossed(inode, &meta)) {
         inode->mtime_change = attr.change;
         kept_mtime_note(inode);
-        send_later(inode);
+        lazy_send_later(inode);
         return 1;
     }
     if (result != -ERR_CANCELED)
         client_inode_told(inode, meta.req.mtime, meta.req.mtime); /* or nobody will ever know */
     if (inode->unsure > 0)
-        send_later(inode); /* with its age: others may have set a time since */
+        lazy_send_later(inode); /* with its age: others may have set a time since */
     return result;
 }
 
@@ -418,33 +409,4 @@ int client_inode_tell(struct client_inode *inode, uint64_t size, const struct cl
     if (result == 0)
         client_inode_told(inode, late, meta.req.mtime);
     return result;
-}
-
-/* Send the inode's lazy modification time if it is due. */
-static may_yield void lazy_visit(struct client_inode *inode)
-{
-    client_inode_get(inode);
-    int result = client_inode_flush(inode);
-    if (result < 0 && result != -ENOENT && result != -ESTALE)
-        log_warn("client-mtime", "ino=%llx error=%s effect=\"modification time not updated\"",
-                 (unsigned long long)inode->ino, error_name(result));
-    client_inode_put(inode);
-}
-
-void client_lazy_fiber(void *arg)
-{
-    struct client *client = arg;
-    for (;;) {
-        if (list_empty(&client->lazy)) {
-            (void)waitq_wait(&client->lazy_wait, 0);
-            continue;
-        }
-        struct client_inode *inode = list_first(&client->lazy, struct client_inode, lazy_link);
-        if (env_now_ns() < inode->lazy_due_ns) {
-            fiber_sleep_until(inode->lazy_due_ns);
-            continue; /* the first may be another one by now */
-        }
-        list_remove(&inode->lazy_link);
-        lazy_visit(inode);
-    }
 }
