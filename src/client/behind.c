@@ -28,6 +28,8 @@
  * B6. Appended bytes move to a new end only if they are not in the file. So the request that puts
  *     runs there is noted with the last of them, and a next process asks what has become of it.
  *     Servers remember a request for an hour.
+ * B7. Bytes that wait for a silent group may take all room. If none has come back for STILL_NS,
+ *     files that have no runs are written through.
  *
  * Failures. The client is silent for so long that servers fence it: others may have written to the
  * file before it hears of that. Then ship.c gets the lease again and looks: if nobody has, the
@@ -55,6 +57,7 @@ enum {
 };
 #define SHIP_BYTES   KEPT_LARGE_BYTES
 #define ASK_ROOM_NS  (100 * NS_PER_MS)
+#define STILL_NS     NS_PER_S
 #define ROOM_OLD_NS  (10 * NS_PER_S)
 #define SCARCE_BYTES (256ull << 20)
 #define UNEVEN_BYTES (8ull << 30)
@@ -98,6 +101,7 @@ static uint32_t number_of(const struct behind_run *run)
 static void give_room(struct behind_run *run)
 {
     stock_put(stock_of(run), number_of(run));
+    run->client->behind_room.moved_ns = env_now_ns();
     waitq_wake_all(&run->client->behind_room.wait);
 }
 
@@ -122,6 +126,7 @@ static struct behind_run *take_room(struct client *client, bool large)
 {
     const uint32_t number = stock_take(client_runs_stock(client, large));
     struct behind_run *run = &client->behind_room.runs[number + (large ? 0 : KEPT_LARGE_RUNS)];
+    client->behind_room.moved_ns = env_now_ns();
     if (run->own.data) {
         run->own.refs = 1;
         run->buf = &run->own;
@@ -288,6 +293,8 @@ bool behind_await_room(struct client_inode *inode)
         bool full = behind->count >= RUNS_MAX;
         if (!full && MIN(room->large.count, room->small.count) >= WRITE_RUNS_MAX)
             return true;
+        if (behind->end == 0 && env_now_ns() >= room->moved_ns + STILL_NS)
+            return false;                       /* B7 */
         if (full || list_empty(&behind->batch)) /* else room is about to come back */
             behind_hurry(inode);
         (void)waitq_wait(full ? &behind->done : &room->wait, env_now_ns() + BEHIND_SHIP_NS);

@@ -18,7 +18,7 @@ enum { CROWD = 3 * META_SLOTS_PER_SESSION, BLOCK = 4096, SILENT_SLOT = 7 };
 #define SOON_NS    (50 * NS_PER_MS)
 
 static const struct client_setattr new_mode = {.valid = META_SET_MODE, .mode = 0700};
-static const uint8_t bytes[KEPT_LARGE_BYTES];
+static const uint8_t bytes[3 * BLOCK];
 
 static struct {
     struct client *client;
@@ -195,12 +195,38 @@ static void times_pass_waiting_bytes(void **state)
     fake_play(4, time_after_bytes_body);
 }
 
+static void scatter_fiber(void *arg)
+{
+    for (; test.begun < 2 * KEPT_LARGE_RUNS; test.begun++)
+        CHECK(write_at(test.file, 4ull * BLOCK * test.begun, bytes, 3 * BLOCK) == 0);
+}
+
+/* One program fills all room for bytes that are kept back. */
+static void room_body(void)
+{
+    start_keeping_back();
+    fiber_spawn("scatter", scatter_fiber, NULL);
+    fiber_sleep(2 * NS_PER_S);
+    CHECK(test.begun == KEPT_LARGE_RUNS - 1);
+    const uint64_t start_ns = env_now_ns();
+    CHECK(write_at(test.well, 0, "well", 4) == 0 && env_now_ns() < start_ns + SOON_NS);
+    CHECK(memcmp(fake.data[client_file_ino(test.well)], "well", 4) == 0);
+    sim_pause(fake.server[1], false);
+    fiber_sleep(NS_PER_S);
+    CHECK(test.begun == 2 * KEPT_LARGE_RUNS && client_fsync(test.file) == 0);
+}
+
+static void writes_pass_bytes_that_wait(void **state)
+{
+    fake_play(5, room_body);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(changes_pass_a_crowd),     cmocka_unit_test(slots_are_reserved_by_group),
         cmocka_unit_test(writes_pass_a_crowd),      cmocka_unit_test(times_pass_a_silent_group),
-        cmocka_unit_test(times_pass_waiting_bytes),
+        cmocka_unit_test(times_pass_waiting_bytes), cmocka_unit_test(writes_pass_bytes_that_wait),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
