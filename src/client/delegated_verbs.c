@@ -532,8 +532,11 @@ static may_yield int try_answer(struct client *client, struct meta_call *meta, s
     if (!delegation_is_confirmed(group))
         return !row->changes ? DELEGATED_ASK : delegation_renew(group, deadline_ns) ? AGAIN : -EIO;
     if (row->changes &&
-        !steps_have_room(group, names.bytes + meta->value.bytes, dir->inode.attr.ino))
+        !steps_have_room(group, names.bytes + meta->value.bytes, dir->inode.attr.ino)) {
+        if (list_empty(&group->batches))
+            return DELEGATED_ASK; /* other groups have all batches, and may be silent */
         return steps_await_room(client, deadline_ns) ? AGAIN : -EIO;
+    }
     struct verb verb = {
         .client = client,
         .all = client->delegated,

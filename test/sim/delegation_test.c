@@ -495,6 +495,36 @@ static void scene_of_a_crowd(struct run *run, struct mount *holder)
     act_ends(holder, 0);
 }
 
+/* All batches are taken, as by steps for a silent group. */
+static void no_batch_fiber(void *arg)
+{
+    struct mount *mount = arg;
+    struct list *free_batches = &mount->client->delegated->free_batches, taken;
+    list_init(&taken);
+    for (uint32_t i = 0; i < KEPT_BATCHES; i++) {
+        while (list_empty(free_batches))
+            (void)waitq_wait(&mount->client->delegated->batch_wait, 0);
+        list_push_back(&taken, list_pop_front(free_batches));
+    }
+    mount->outcome.result = delegated_is_ours(mount->client, mount->root) ? 0 : -EAGAIN;
+    const uint64_t late_ns = env_now_ns() + 100 * NS_PER_MS;
+    if (mount->outcome.result == 0)
+        mount->outcome.result = make_file(mount, 0);
+    if (env_now_ns() >= late_ns)
+        mount->outcome.result = -ERR_TIMED_OUT;
+    while (!list_empty(&taken))
+        list_push_back(free_batches, list_pop_front(&taken));
+    mount->done = true;
+}
+
+static void scene_without_a_batch(struct run *run, struct mount *holder, struct mount *other)
+{
+    next_stage(run);
+    perform(holder, no_batch_fiber);
+    act_ends(holder, 0);
+    act(other, LOOKS_UP, 0, 0);
+}
+
 /* ---- a hostile mount ------------------------------------------------------------------------- */
 
 static may_yield int send_step(struct mount *mount, struct wire_step step, uint32_t cut)
@@ -613,6 +643,7 @@ static bool run_seed(uint64_t seed, bool asked)
     scene_of_a_fence(run, &run->mounts[0], &run->mounts[1]);
     scene_of_a_second_step(run, &run->mounts[0], &run->mounts[1]);
     scene_of_a_fenced_writer(run, &run->mounts[0], &run->mounts[1]);
+    scene_without_a_batch(run, &run->mounts[0], &run->mounts[1]);
     scene_of_a_crowd(run, &run->mounts[0]);
     run->twin.root = run->mounts[0].root;
     perform(&run->twin, hostile_fiber);
