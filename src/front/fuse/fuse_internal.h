@@ -25,6 +25,7 @@
 #include "front/fuse/sure.h"
 #include "front/fuse/through.h"
 #include "front/fuse/valid.h"
+#include "front/fuse/waited.h"
 
 enum {
     FUSE_IO_MAX = 1 << 20,
@@ -37,7 +38,6 @@ enum {
     FUSE_BACKGROUND_MAX = 128,
     FUSE_DIR_RESTS = 64,
     FUSE_NAMED = 4096,
-    FUSE_WAITED = 1024,
     FUSE_LOCK_WAITS_MAX = 8192,  /* requests that wait for locks (op_lock.c) */
     FUSE_LOCK_WAITS_FREE = 256,  /* of these, so many count for no user, */
     FUSE_LOCK_WAITS_USER = 2048, /* and so many more may be of one */
@@ -66,21 +66,6 @@ struct fuse_threads {
     struct fuse_looked looked[FUSE_LOOKED];
     struct fuse_changers changers;
     uint64_t renamed[FUSE_TRIES]; /* the last RENAME that the tables of names show */
-};
-
-/* A thread or an inode whose last request got no answer from servers. */
-struct fuse_waited {
-    uint64_t who;
-    uint64_t since_ns; /* when the waiting began, */
-    uint64_t until_ns; /* and ended */
-};
-
-/* Who has waited in vain. The next daemon goes on with it (silence.c). */
-struct fuse_waits {
-    struct fuse_waited threads[FUSE_WAITED];
-    struct fuse_waited inodes[FUSE_WAITED];
-    struct fuse_waited background; /* W5 in patience.c */
-    struct fuse_waited silence;    /* of all servers; who is 0 */
 };
 
 /* A file in which a writer may still zero by an old size (T5 in tail.c). */
