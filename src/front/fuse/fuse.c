@@ -7,8 +7,7 @@
  *
  * Picture.
  *   mount.c -> device -> reader fiber -> fiber per request -> request.c -> op_*.c -> client
- *               (per channel)  |             ^                    `-> reply -> device
- *                              `-> waiting --'  (while all fibers are busy)
+ *               (per channel)                                     `-> reply -> device
  *
  * If the process dies, the next one goes on with its mount, open files and requests (keep.c).
  *
@@ -24,7 +23,7 @@
  * I5. A signal does not disturb a request that is answered soon, as on a local file system. After
  *     INTERRUPT_SOON_NS a program that was killed gets its answer, so that it can end. After
  *     INTERRUPT_WAIT_NS, so does one that has a handler for its signal: EINTR if the request
- *     changes nothing or has not begun, and EIO if it may have changed something and the signal
+ *     changes nothing, and EIO if it may have changed something and the signal
  *     asks for the program's end (Ctrl-C). Interrupts are read however many requests wait, and cost
  *     no memory. A request that waits for another program (SETLKW) ends at once.
  * I6. If the attributes have changed since the kernel last got them, an open makes the kernel ask
@@ -40,10 +39,11 @@
  * I9. A program may close its file while a request about it is still served: the request was
  *     interrupted. The file is freed after such requests.
  *
- * Limits. FUSE_SERVING_MAX requests are served at once, others wait in the order of their coming.
- * Those of df do not wait. Reading pauses when keep.c has no buffer left: that takes 512 programs
- * that write 1 MiB each, or 16384 that ask. Requests that wait for locks are not among those
- * served, and have half of the buffers at most (op_lock.c).
+ * Limits. Each request is served at once, so one that waits for a silent group holds up no other.
+ * The buffers of keep.c are the bound. Reading pauses when none is left: that takes 512 programs
+ * that write more than 8 KiB each, or 16384 that ask. Requests that wait for locks have half of the
+ * buffers at most (op_lock.c). The answer to a read is in no such buffer. The kernel bounds reads
+ * of pages (FUSE_BACKGROUND_MAX), and FUSE_BULK_MAX bounds large direct reads.
  *
  * Not here. INIT (feature.c), FUSE over io_uring (queues.c). The kernel's writeback cache and
  * passthrough are not used (ADR-0017, ADR-0058). */
@@ -98,7 +98,6 @@ static void request_free(struct fuse_request *request)
     fuse_keep_answered(request->buf);
     client_work_let(request->written);
     list_remove(&request->link);
-    list_remove(&request->waiting);
     list_remove(&request->interrupted);
     list_remove(&request->outrun);
     list_remove(&request->background);
@@ -172,21 +171,17 @@ void fuse_await_owed(struct fuse_request *request)
  * its signals. */
 static may_yield bool interrupt_now(struct fuse_request *request, enum fuse_wish wish, bool late)
 {
-    bool begun = list_empty(&request->waiting);
-    bool unsure = (begun || request->again) && fuse_request_changes(request);
+    const bool unsure = fuse_request_changes(request);
     if (request->replied)
         return true;
     if (wish != FUSE_KILLED && (!late || wish == FUSE_UNAWARE || (unsure && wish == FUSE_STAYS)))
         return false;
     client_patience_drop(request->front->client, &request->patience);
-    list_remove(&request->waiting); /* nobody may begin it now */
     list_remove(&request->interrupted);
     note_outrun(request);
     int result = fuse_reply_error(request, unsure && wish != FUSE_KILLED ? -EIO : -EINTR);
     log_debug("fuse-interrupt", "opcode=%u reply=%d", request->head.opcode, result);
-    if (!begun)
-        request_free(request); /* else its fiber does; its own answer will go nowhere */
-    return false;
+    return false; /* its fiber frees it; its own answer will go nowhere */
 }
 
 static may_yield void interrupter_fiber(void *arg)
@@ -265,38 +260,44 @@ void fuse_keep_leave(struct fuse_keep *keep)
 
 /* ---- reading ----------------------------------------------------------------------------- */
 
+/* Only a direct read names an owner. It has no page locked, so no other request waits for it. */
+static bool is_bulk(const struct fuse_request *request)
+{
+    struct reader args = request->args;
+    struct fuse_read_in in;
+    if (request->head.opcode != FUSE_READ)
+        return false;
+    reader_copy(&args, &in, sizeof in);
+    return reader_ok(&args) && (in.read_flags & FUSE_READ_LOCKOWNER) && in.size > FUSE_BULK_BYTES;
+}
+
 static may_yield void request_fiber(void *arg)
 {
     struct fuse_request *request = arg;
     struct fuse_front *front = request->front;
-    for (;;) {
-        struct client_work work;
-        client_work_begin(&work, front->client, fuse_keep_work(request->buf));
-        if (fuse_keep_row(request->buf)->crashes >= KEEP_CRASHES_MAX)
-            (void)fuse_reply_error(request, -EIO);
-        else if (!request->again || !fuse_keep_done(request))
-            fuse_request_serve(request);
-        client_work_end(&work);
-        fuse_keep_end(request);
-        request_free(request);
-        if (list_empty(&front->waiting) || front->serving > FUSE_SERVING_MAX)
-            break;
-        request = list_first(&front->waiting, struct fuse_request, waiting);
-        list_remove(&request->waiting);
-    }
+    const bool bulk = is_bulk(request);
+    struct client_work work;
+    while (bulk && front->bulk_count == FUSE_BULK_MAX)
+        (void)waitq_wait(&front->bulk_wait, 0); /* earlier ones have their own patience */
+    front->bulk_count += bulk;
+    client_work_begin(&work, front->client, fuse_keep_work(request->buf));
+    if (fuse_keep_row(request->buf)->crashes >= KEEP_CRASHES_MAX)
+        (void)fuse_reply_error(request, -EIO);
+    else if (!request->replied && (!request->again || !fuse_keep_done(request)))
+        fuse_request_serve(request);
+    client_work_end(&work);
+    fuse_keep_end(request);
+    request_free(request);
+    front->bulk_count -= bulk;
+    if (bulk)
+        waitq_wake_one(&front->bulk_wait);
     front->serving--;
     waitq_wake_all(&front->idle);
 }
 
 void fuse_serving_pauses(struct fuse_front *front)
 {
-    if (list_empty(&front->waiting) || front->serving > FUSE_SERVING_MAX) {
-        front->serving--;
-        return;
-    }
-    struct fuse_request *next = list_first(&front->waiting, struct fuse_request, waiting);
-    list_remove(&next->waiting);
-    fiber_spawn("fuse-request", request_fiber, next);
+    front->serving--;
 }
 
 void fuse_serving_resumes(struct fuse_front *front)
@@ -304,7 +305,7 @@ void fuse_serving_resumes(struct fuse_front *front)
     front->serving++;
 }
 
-/* It may wait for a program whose next request has to be served: it takes no place of those. */
+/* It may wait for a program whose next request has to be served: it does not count among those. */
 static may_yield void waiting_fiber(void *arg)
 {
     struct fuse_request *request = arg;
@@ -345,7 +346,6 @@ static void request_begin(struct fuse_front *front, struct buf *own, bool again)
         request->written = client_work_hold(front->client, fuse_keep_work(own));
     int result = fuse_request_begin(request, own, row->bytes);
     assert(result == 0); /* it has been looked at */
-    list_init(&request->waiting);
     list_init(&request->interrupted);
     list_init(&request->outrun);
     list_init(&request->background);
@@ -357,17 +357,12 @@ static void request_begin(struct fuse_front *front, struct buf *own, bool again)
     client_patience_init(&request->patience);
     fuse_silence_watch(front);
     /* V3 in deputy.c: its program has gone on, and may close the file or lock it again. */
-    const bool is_late = is_owed(request) && !fuse_is_release(request->head.opcode);
-    if (is_late)
+    if (is_owed(request) && !fuse_is_release(request->head.opcode))
         note_outrun(request);
     if (row->interrupted)
         interrupt(request);
     if (waits(request)) {
         fiber_spawn("fuse-waiting", waiting_fiber, request);
-        return;
-    }
-    if (front->serving >= FUSE_SERVING_MAX && !fuse_is_of_df(request) && !is_late) {
-        list_push_back(&front->waiting, &request->waiting);
         return;
     }
     front->serving++;
@@ -499,7 +494,7 @@ static may_yield void reader_fiber(void *arg)
     struct fuse_front *front = channel->front;
     struct buf *buf = NULL;
     while (!front->leaves && (buf || (buf = wait_for_room(channel)))) {
-        while (PLANT(FUSE_FULL_DEAF) && front->serving == FUSE_SERVING_MAX)
+        while (PLANT(FUSE_FULL_DEAF) && front->serving == FUSE_BULK_MAX)
             (void)waitq_wait(&front->idle, 0);
         int64_t count = channel->device->read(channel->device, buf->data, FUSE_READ_BUFFER);
         if (count > 0) {
@@ -533,7 +528,7 @@ void fuse_front_init(struct fuse_front *front, struct client *client,
     options->keep->front = front;
     client_pasts_keep(client, &options->keep->memory->pasts);
     waitq_init(&front->idle);
-    list_init(&front->waiting);
+    waitq_init(&front->bulk_wait);
     list_init(&front->holds);
     list_init(&front->page_drops);
     list_init(&front->drops);

@@ -31,7 +31,8 @@ enum {
     FUSE_IO_MAX = 1 << 20,
     FUSE_PAGES_MAX = FUSE_IO_MAX / 4096,
     FUSE_READ_BUFFER = FUSE_IO_MAX + 4096,  /* the largest request */
-    FUSE_SERVING_MAX = 512,                 /* served at once; others wait for their turn */
+    FUSE_BULK_BYTES = 32 << 10,             /* a direct read of more is *bulk* */
+    FUSE_BULK_MAX = 512,                    /* served at once; others wait for their turn */
     FUSE_QUEUES_CHANNEL = FUSE_DEVICES_MAX, /* all queues of io_uring are one channel */
     FUSE_CHANNELS,
     FUSE_PLACES = 256,
@@ -135,7 +136,8 @@ struct fuse_front {
     struct list visits;        /* visit.c, */
     uint64_t secret[2];        /* and what their names have in them */
     uint32_t readers;
-    uint32_t serving;                           /* fibers of requests */
+    uint32_t serving; /* fibers of requests */
+    uint32_t bulk_count;
     struct fuse_device *devices[FUSE_CHANNELS]; /* by channel */
     struct fuse_notifier notifier;
     int result;
@@ -146,7 +148,7 @@ struct fuse_front {
     bool leaves;                     /* another daemon is to go on */
     bool interrupter;                /* its fiber runs */
     struct list places[FUSE_PLACES]; /* all requests, by their number */
-    struct list waiting; /* those that no fiber has begun, in the order of their coming */
+    struct waitq bulk_wait;
     struct list interrupted;
     struct list outrun; /* requests that are served though the kernel may have their answer */
     struct waitq idle;  /* a reader or a request has ended, or started was set */
@@ -160,7 +162,6 @@ struct fuse_channel {
 
 struct fuse_request {
     struct list link;        /* in front->places */
-    struct list waiting;     /* in front->waiting, or in none */
     struct list interrupted; /* in front->interrupted, or in none */
     struct list outrun;      /* in front->outrun, or in none */
     struct list background;  /* in front->backgrounds, or in none */
@@ -195,7 +196,7 @@ void fuse_front_init(struct fuse_front *front, struct client *client,
                      const struct fuse_options *options);
 /* Read requests of the device and serve them until it ends. Both outlive the call. */
 void fuse_channel_start(struct fuse_front *front, struct fuse_device *device);
-/* Around a wait of a request for later ones. It takes no place of those served meanwhile. */
+/* Around a wait of a request for later ones. A daemon that ends does not wait for it. */
 void fuse_serving_pauses(struct fuse_front *front);
 void fuse_serving_resumes(struct fuse_front *front);
 /* Before a RELEASE frees its file (I9). It is answered if it has to wait. */

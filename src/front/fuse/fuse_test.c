@@ -568,7 +568,7 @@ static void directory_body(void)
 
 /* ---- a mount full of requests ---------------------------------------------------------------- */
 
-enum { CROWD = FUSE_SERVING_MAX + 200 };
+enum { CROWD = FUSE_BULK_MAX + 200 };
 
 static struct {
     uint32_t read;           /* requests, then as many interrupts */
@@ -637,16 +637,15 @@ static void full_body(void)
     fiber_sleep(4 * NS_PER_S);
     CHECK(crowd.interrupted == 0); /* servers may be about to answer */
     fiber_sleep(2 * NS_PER_S);
-    /* all but the one that may have changed something */
-    CHECK(crowd.interrupted == CROWD - 1 && crowd.replies[0] == 0);
+    /* all but those that may have changed something */
+    CHECK(crowd.interrupted == CROWD - 2 && crowd.replies[0] + crowd.replies[CROWD - 1] == 0);
     sim_pause(fake.server[0], false);
     sim_pause(fake.server[1], false);
     while (front.serving > 0)
         (void)waitq_wait(&front.idle, 0);
-    CHECK(crowd.replies[0] == 1 && crowd.errors[0] == 0);
-    for (uint32_t i = 1; i < CROWD; i++)
-        CHECK(crowd.replies[i] == 1 && crowd.errors[i] == -EINTR);
-    CHECK(fake.applied[RPC_MKDIR] == 1); /* the one that had not begun never did */
+    for (uint32_t i = 0; i < CROWD; i++)
+        CHECK(crowd.replies[i] == 1 && crowd.errors[i] == (i == 0 || i == CROWD - 1 ? 0 : -EINTR));
+    CHECK(fake.applied[RPC_MKDIR] == 2);
     CHECK(front.options.keep->small.count == KEEP_SMALL_COUNT);
     crowd.over = true;
     while (front.readers > 0)

@@ -14,10 +14,11 @@
 
 #include "base/mem.h"
 #include "client/client_test_util.h"
+#include "format/disk_meta.h"
 #include "front/fuse/keep.h"
 #include "front/fuse/releases.h"
 
-enum { WAITING = FUSE_SERVING_MAX + 100, REQUESTS = 2 * KEEP_REQUESTS };
+enum { WAITING = FUSE_BULK_MAX + 100, REQUESTS = 2 * KEEP_REQUESTS };
 
 static struct {
     struct fuse_front front;
@@ -307,7 +308,7 @@ static void unlock_after_write(void **state)
     fake_play(20, unlock_written_body);
 }
 
-/* More programs wait for servers than are served at once. */
+/* Many programs wait for servers. */
 static void df_body(void)
 {
     const struct fuse_getattr_in get = {0};
@@ -324,7 +325,7 @@ static void df_body(void)
     const uint32_t counts = ask(FUSE_STATFS, 1, text(""));
     fiber_sleep(2 * NS_PER_S);
     CHECK(test.answers[looks] == 0 && test.answers[counts] == 0);
-    CHECK(test.front.serving == FUSE_SERVING_MAX);
+    CHECK(test.front.serving == WAITING);
     sim_pause(fake.server[0], false);
     fiber_sleep(NS_PER_S);
     for (uint32_t i = 0; i < WAITING; i++)
@@ -335,6 +336,69 @@ static void df_body(void)
 static void df_passes_a_crowd(void **state)
 {
     fake_play(20, df_body);
+}
+
+/* The second server's group has the inodes of one slot, and is silent. */
+static void silent_group_body(void)
+{
+    enum { SLOT = 7, CROWD = 4096 };
+    const struct slice name = slice_of("name", 5);
+    (void)start();
+    fake.meta_slots[SLOT] = FAKE_DATA_GROUP_B;
+    sim_pause(fake.server[1], true);
+    const uint32_t first = test.asked;
+    for (uint32_t i = 0; i < CROWD; i++)
+        (void)ask(i % 2 ? FUSE_LOOKUP : FUSE_UNLINK, ((uint64_t)SLOT << META_INO_BITS) + i, name);
+    fiber_sleep(NS_PER_S);
+    check_answer(ask(FUSE_LOOKUP, 1, name), -ENOENT);
+    check_answer(ask(FUSE_UNLINK, 1, name), -ENOENT);
+    CHECK(test.asked - test.answered == CROWD);
+    fiber_sleep(TIMEOUT_NS - NS_PER_S + 200 * NS_PER_MS);
+    for (uint32_t i = 0; i < CROWD; i++)
+        CHECK(test.answers[first + i] == -EIO);
+    stop();
+}
+
+static void calls_pass_a_crowd(void **state)
+{
+    fake_play(20, silent_group_body);
+}
+
+static uint32_t ask_direct_read(uint64_t fh, uint32_t bytes)
+{
+    const struct fuse_read_in in = {.fh = fh, .size = bytes, .read_flags = FUSE_READ_LOCKOWNER};
+    uint64_t ino = client_file_ino(fuse_handle_find(&test.front.handles, fh));
+    return ask(FUSE_READ, ino, slice_of(&in, sizeof in));
+}
+
+static void bulk_body(void)
+{
+    static const uint8_t bytes[2 * FUSE_BULK_BYTES];
+    const uint64_t fh = start();
+    CHECK(write_at(fuse_handle_find(&test.front.handles, fh), 0, bytes, sizeof bytes) == 0);
+    sim_pause(fake.server[0], true);
+    sim_pause(fake.server[1], true);
+    const uint32_t first = test.asked;
+    for (uint32_t i = 0; i < WAITING; i++)
+        (void)ask_direct_read(fh, sizeof bytes);
+    (void)ask_direct_read(fh, FUSE_BULK_BYTES);
+    fiber_sleep(100 * NS_PER_MS);
+    uint32_t served = 0;
+    const struct fuse_request *request;
+    list_for_each (request, &test.front.patients, patient)
+        served++;
+    CHECK(served == FUSE_BULK_MAX + 1);
+    sim_pause(fake.server[0], false);
+    sim_pause(fake.server[1], false);
+    fiber_sleep(NS_PER_S);
+    for (uint32_t i = 0; i <= WAITING; i++)
+        CHECK(test.answers[first + i] == 0);
+    stop();
+}
+
+static void large_direct_reads_take_turns(void **state)
+{
+    fake_play(20, bulk_body);
 }
 
 static uint32_t ask_read(uint64_t fh)
@@ -435,6 +499,8 @@ int main(void)
         cmocka_unit_test(waiter_beside_vain_close),
         cmocka_unit_test(unlock_after_write),
         cmocka_unit_test(df_passes_a_crowd),
+        cmocka_unit_test(calls_pass_a_crowd),
+        cmocka_unit_test(large_direct_reads_take_turns),
         cmocka_unit_test(releases_are_awaited),
         cmocka_unit_test(reads_that_the_kernel_held_back),
     };

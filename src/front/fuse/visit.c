@@ -28,8 +28,8 @@
  * V1. A secret name means something only while a visit of its inode is under way. No listing has
  *     it, and the kernel may not keep it.
  * V2. An inode has at most one visit that waits for the lock, however many requests want it.
- * V3. A request that waits for a visit does not count among those that are served. The visit's own
- *     requests, and those of who has the lock, must not wait for it.
+ * V3. A request that waits for a visit does not count among those that are served. A daemon that
+ *     ends reads the visit's own requests no more, so it must not wait for that one.
  * V4. The call has ended before the program has its answer. It would keep the mount busy.
  * V5. A name that the kernel lacks needs the lock of the root, and an unlink there may wait for our
  *     lock of the file. So while a visit has that lock, looks go by its name, one after the other.
