@@ -414,6 +414,7 @@ void fuse_request_again(struct fuse_front *front, struct buf *buf)
     } else if (owed) { /* it begins anew: its caller has had an answer, and has gone on */
         row->begun_ns = env_now_ns();
         row->since_ns = 0;
+        row->until_ns = 0;
         row->interrupted = 0;
         memset(buf->data + offsetof(struct fuse_in_header, pid), 0, sizeof head.pid);
     } else if (row->answer == 0 && is_over(channel.device, head.unique)) {

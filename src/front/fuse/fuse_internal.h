@@ -182,6 +182,7 @@ struct fuse_request {
     uint64_t begun_ns;
     uint64_t since_ns; /* the same, or when an earlier one began that got no answer */
     bool replied;
+    bool writes_back; /* it is a WRITE of what was stored into a mapping */
     bool is_known;    /* cred has all that may allow the caller's open (owner.c) */
     uint32_t *answer; /* keep_request.answer; NULL: the next daemon will not see the request */
     struct client_patience patience;

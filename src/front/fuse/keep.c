@@ -244,6 +244,7 @@ struct buf *fuse_keep_take(struct fuse_keep *keep, struct buf **buf, uint32_t co
     row->bytes = count;
     row->begun_ns = env_now_ns();
     row->since_ns = 0;
+    row->until_ns = 0;
     row->crashes = 0;
     row->interrupted = 0;
     row->answer = 0;

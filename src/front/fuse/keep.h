@@ -50,6 +50,7 @@ struct keep_request {
     uint32_t zero;
     uint64_t begun_ns;
     uint64_t since_ns; /* as in struct fuse_request; 0: no daemon has begun to serve it */
+    uint64_t until_ns; /* its deadline as of fuse_waits.ran_ns (silence.c); 0: none is noted */
 };
 
 /* A handle of the kernel. */

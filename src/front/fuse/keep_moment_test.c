@@ -544,6 +544,25 @@ static void time_counts_on(void **state)
     }
 }
 
+/* Each daemon gets a map, and only the group is silent. The call's next request ends, too. */
+static void time_counts_on_for_a_group(void **state)
+{
+    static const uint64_t lives_ms[] = {3000, 25000, 59900};
+    for (uint32_t i = 0; i < 2 * ARRAY_COUNT(lives_ms); i++) {
+        const struct fuse_lk_in lock = {
+            .fh = start_without_servers(), .owner = 1, .lk = {0, 9, F_WRLCK, 1}};
+        const uint64_t end_ns = sim_now_ns(fake.sim) + TIMEOUT_NS;
+        assert_false(i % 2 ? call(FUSE_SETLKW, PART(lock), NONE, 0) : make_dir(0));
+        while (!is_answered_within(lives_ms[i / 2] * NS_PER_MS) &&
+               sim_now_ns(fake.sim) < end_ns + LATE_NS)
+            kill_daemon();
+        assert_in_range(sim_now_ns(fake.sim), end_ns, end_ns + LATE_NS - 1);
+        assert_int_equal(kernel.error, -EIO);
+        assert_true(make_dir(LATE_NS));
+        world_end();
+    }
+}
+
 /* The kernel's next request for the same call comes while no daemon reads. Another daemon dies. */
 static void time_counts_for_follower(void **state)
 {
@@ -625,6 +644,18 @@ static void writeback_needs_silence(void **state)
     world_end();
 }
 
+/* Servers may have been asked for all that time. Yet a replacement must not cost bytes. */
+static void writeback_waits_anew_for_a_group(void **state)
+{
+    begin_writeback();
+    assert_false(is_answered_within(TIMEOUT_NS - SOON_NS));
+    kill_daemon();
+    assert_false(is_answered_within(TIMEOUT_NS / 2));
+    servers_pause(false);
+    assert_int_equal(await(), 0);
+    world_end();
+}
+
 /* A program has waited for another one for long. Neither that time counts, nor a silence that has
  * ended. */
 static void lock_wait_is_no_silence(void **state)
@@ -640,6 +671,18 @@ static void lock_wait_is_no_silence(void **state)
     replace();
     assert_false(is_answered_within(TIMEOUT_NS - 5 * NS_PER_S));
     assert_true(is_answered_within(5 * NS_PER_S + LATE_NS));
+    world_end();
+}
+
+static void tier_wait_is_no_silence(void **state)
+{
+    (void)start_with_file(1);
+    fake.faults[RPC_MKDIR] = (struct fake_fault){0, UINT32_MAX, -ERR_FLASH_FULL, false};
+    assert_false(make_dir(2 * TIMEOUT_NS));
+    kill_daemon();
+    assert_false(is_answered_within(2 * TIMEOUT_NS));
+    fake.faults[RPC_MKDIR].count = 0;
+    assert_int_equal(await(), 0);
     world_end();
 }
 
@@ -662,11 +705,14 @@ int main(void)
         cmocka_unit_test(closes_outlive_crashes),
         cmocka_unit_test(idle_runs),
         cmocka_unit_test(time_counts_on),
+        cmocka_unit_test(time_counts_on_for_a_group),
         cmocka_unit_test(time_counts_for_follower),
         cmocka_unit_test(stopped_daemon),
         cmocka_unit_test(servers_return),
         cmocka_unit_test(writeback_time_counts_on),
         cmocka_unit_test(writeback_needs_silence),
+        cmocka_unit_test(writeback_waits_anew_for_a_group),
+        cmocka_unit_test(tier_wait_is_no_silence),
         cmocka_unit_test(lock_wait_is_no_silence),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -94,7 +94,8 @@ bool fuse_may_be_background(const struct fuse_request *request)
     return opcode == FUSE_READ || opcode == FUSE_WRITE || fuse_is_release(opcode);
 }
 
-bool fuse_is_writeback(const struct fuse_request *request)
+/* Ask before its arguments are taken. */
+static bool is_writeback(const struct fuse_request *request)
 {
     struct reader args = request->args;
     struct fuse_write_in in;
@@ -124,7 +125,7 @@ static uint64_t least_end_ns(const struct fuse_front *front)
 
 static bool has_pages(const struct fuse_request *request)
 {
-    return request->head.opcode == FUSE_READ || fuse_is_writeback(request);
+    return request->head.opcode == FUSE_READ || request->writes_back;
 }
 
 /* W6. Since when do programs wait? The request is among the patients. */
@@ -160,7 +161,7 @@ static uint64_t first_ns(const struct fuse_request *request)
     struct fuse_waits *waits = front->waits;
     const uint64_t thread = request->head.pid, inode = request->head.nodeid;
     const uint64_t timeout_ns = client_options_of(client)->io_timeout_ns;
-    const bool writes_back = fuse_is_writeback(request);
+    const bool writes_back = request->writes_back;
     const uint64_t more_ns = has_pages(request) ? HELD_NS : timeout_ns;
     uint64_t own_ns = MIN(since_ns(request, row_of(waits->threads, thread), thread, timeout_ns),
                           since_ns(request, row_of(waits->inodes, inode), inode, more_ns));
@@ -179,19 +180,23 @@ void fuse_patience_begin(struct fuse_request *request)
     struct fuse_front *front = request->front;
     const struct client_options *options = client_options_of(front->client);
     struct keep_request *kept = request->answer ? fuse_keep_row(request->buf) : NULL;
+    request->writes_back = is_writeback(request);
     request->since_ns = kept && kept->since_ns ? kept->since_ns : first_ns(request);
-    if (kept)
+    if (kept) {
         kept->since_ns = request->since_ns;
+        request->patience.until_ns = kept->until_ns;
+    }
     list_push_back(&front->patients, &request->patient);
     if (fuse_is_of_df(request))
         fuse_silence_before_df(front);
     const bool is_earlier = request->since_ns < front->resumed_ns && !options->hard;
-    uint64_t from_ns = is_earlier ? fuse_silence_await(request) : request->since_ns;
+    uint64_t until_ns =
+        is_earlier ? fuse_silence_await(request) : request->since_ns + options->io_timeout_ns;
     if (is_cut_off(front) && !has_pages(request))
-        from_ns = MIN(from_ns, outage_ns(request));
-    if (!options->hard) /* a wait for a lock drops it when a server has answered */
-        request->patience.until_ns =
-            MAX(env_after_stop(from_ns + options->io_timeout_ns), least_end_ns(front));
+        until_ns = MIN(until_ns, outage_ns(request) + options->io_timeout_ns);
+    /* A wait for a lock drops it when a server has answered. */
+    request->patience.until_ns =
+        options->hard ? 0 : MAX(env_after_stop(until_ns), least_end_ns(front));
     client_patience_use(&request->patience);
 }
 

@@ -13,8 +13,6 @@ static inline bool fuse_is_release(uint32_t opcode)
 }
 /* May the kernel count it among its FUSE_BACKGROUND_MAX? */
 bool fuse_may_be_background(const struct fuse_request *request);
-/* Is it a WRITE of what was stored into a mapping? Ask before its arguments are taken. */
-bool fuse_is_writeback(const struct fuse_request *request);
 /* Does df ask for it? That ends soon without servers (client/op_lookup.c). */
 bool fuse_is_of_df(const struct fuse_request *request);
 /* The request does not wait much longer. */

@@ -14,7 +14,7 @@ void fuse_silence_resume(struct fuse_front *front);
 /* The client learns whether servers have been silent for so long that df does not wait. */
 may_yield void fuse_silence_before_df(struct fuse_front *front);
 /* The request has waited since before this daemon began. Wait until a server answers, or the
- * request's time is over. Returns since when its io_timeout counts. */
+ * request's time is over. Returns its deadline. */
 may_yield uint64_t fuse_silence_await(struct fuse_request *request);
 
 #endif

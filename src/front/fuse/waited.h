@@ -21,6 +21,7 @@ struct fuse_waits {
     struct fuse_waited inodes[FUSE_WAITED];
     struct fuse_waited background; /* W5 in patience.c */
     struct fuse_waited silence;    /* of all servers; who is 0 */
+    uint64_t ran_ns;               /* when a daemon last noted the deadlines of its requests */
 };
 
 #endif
