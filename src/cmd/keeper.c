@@ -252,7 +252,8 @@ static void deputize(struct keeper *keeper, uint64_t ms)
                   keeper->serve->path);
     keeper->has_refused = refuses(keeper);
     const bool reads = (keeper->away_ms >= DEPUTY_MS || refuses(keeper)) &&
-                       fuse_deputy_act(keeper->deputy, linux_now_ns(), refuses(keeper));
+                       fuse_deputy_act(keeper->deputy, linux_now_ns(), keeper->away_ms * NS_PER_MS,
+                                       refuses(keeper));
     struct pollfd events[] = {{.fd = keeper->signals_fd, .events = POLLIN},
                               {.fd = keeper->socket, .events = POLLIN},
                               {.fd = reads ? keeper->fds.devices[0] : -1, .events = POLLIN}};

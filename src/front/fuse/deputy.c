@@ -25,6 +25,8 @@
  * V4. An answer that a daemon has noted is the one that is sent (M8).
  * V5. The memory is read and written by system calls, and not mapped. What keeps daemons from
  *     starting may be a lack of memory or of addresses.
+ * V6. A request is refused at the deadline that a daemon has noted (silence.c). Only the time for
+ *     which daemons are away counts from that note on, because the last one may have been stopped.
  *
  * Crash. The mount ends with its keeper, so no order of stores matters here.
  *
@@ -210,8 +212,8 @@ static void settle(const struct fuse_deputy *deputy, const struct beginning *req
         row->state = KEEP_FREE; /* no daemon has begun it */
 }
 
-/* Of the requests in buffers. */
-static void settle_all(struct fuse_deputy *deputy)
+/* Of the requests in buffers. Deadlines up to due_ns are over. */
+static void settle_all(struct fuse_deputy *deputy, uint64_t due_ns)
 {
     for (uint32_t number = 0; number < KEEP_REQUESTS; number++) {
         struct keep_request row = deputy->rows[number];
@@ -226,7 +228,8 @@ static void settle_all(struct fuse_deputy *deputy)
                                         .channel = row.channel,
                                         .interrupted = row.interrupted,
                                         .begun_ns = deputy->now_ns};
-        settle(deputy, &request, &row, !deputy->refuses);
+        const bool is_due = row.until_ns != 0 && row.until_ns <= due_ns;
+        settle(deputy, &request, &row, !deputy->refuses && !is_due);
         if (memcmp(&row, &deputy->rows[number], sizeof row) != 0)
             (void)row_store(deputy, number, &row);
     }
@@ -297,7 +300,7 @@ bool fuse_deputy_can_act(const struct fuse_deputy *deputy)
            !fuse_features_use(&features, FUSE_FEATURE_QUEUES);
 }
 
-bool fuse_deputy_act(struct fuse_deputy *deputy, uint64_t now_ns, bool refuses)
+bool fuse_deputy_act(struct fuse_deputy *deputy, uint64_t now_ns, uint64_t away_ns, bool refuses)
 {
     const int memory = deputy->fds->memory;
     if (!fuse_deputy_can_act(deputy) ||
@@ -305,9 +308,11 @@ bool fuse_deputy_act(struct fuse_deputy *deputy, uint64_t now_ns, bool refuses)
         return false;
     deputy->now_ns = now_ns;
     deputy->refuses = refuses;
-    bool reads = load(deputy, AT(requests), deputy->rows, sizeof deputy->rows);
+    uint64_t ran_ns;
+    bool reads = load(deputy, AT(requests), deputy->rows, sizeof deputy->rows) &&
+                 load(deputy, AT(waits.ran_ns), &ran_ns, sizeof ran_ns);
     if (reads) {
-        settle_all(deputy);
+        settle_all(deputy, MIN(now_ns, ran_ns + away_ns)); /* V6 */
         reads = take_all(deputy);
     }
     (void)fcntl(memory, F_SETLK, &(struct flock){.l_type = F_UNLCK}); /* of all: it cannot fail */

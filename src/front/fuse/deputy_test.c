@@ -88,12 +88,12 @@ static void what_a_daemon_has_left(void **state)
     leave(SMALL + 2, FUSE_WRITE, begun);
     begun.answer = 1 + ENOSPC;
     leave(SMALL + 3, FUSE_FLUSH, begun);
-    assert_true(fuse_deputy_act(deputy, 9, false));
+    assert_true(fuse_deputy_act(deputy, 9, 0, false));
     assert_int_equal(answer(), 100); /* V4 */
     assert_int_equal(answer(), -ENOSPC);
     assert_int_equal(answer(), NO_ANSWER);
     for (uint32_t i = 0; i < 2; i++)
-        assert_true(fuse_deputy_act(deputy, 9, true));
+        assert_true(fuse_deputy_act(deputy, 9, 0, true));
     for (uint32_t i = 0; i < 3; i++)
         assert_int_equal(answer(), -EIO);
     assert_int_equal(answer(), NO_ANSWER);
@@ -104,14 +104,27 @@ static void what_a_daemon_has_left(void **state)
     assert_int_equal(rows[SMALL + 3].deputy, KEEP_ANSWERED);
 }
 
+/* V6. The last daemon ran until 100. It was stopped for a while, or it died at once. */
+static void deadlines_count_on(void **state)
+{
+    leave(SMALL, FUSE_MKDIR,
+          (struct keep_request){.state = KEEP_REQUEST, .since_ns = 5, .until_ns = 130});
+    leave(SMALL + 1, FUSE_WRITE, (struct keep_request){.state = KEEP_REQUEST, .since_ns = 5});
+    keep->memory->waits.ran_ns = 100;
+    assert_true(fuse_deputy_act(deputy, 500, 29, false) && answer() == NO_ANSWER);
+    assert_true(fuse_deputy_act(deputy, 129, 50, false) && answer() == NO_ANSWER);
+    assert_true(fuse_deputy_act(deputy, 130, 30, false) && answer() == -EIO);
+    assert_true(answer() == NO_ANSWER && rows[SMALL].answer == 1 + EIO);
+}
+
 static void what_is_owed_keeps_its_order(void **state)
 {
     ask(FUSE_MKDIR, 2);
     ask(FUSE_FORGET, 4);
-    assert_true(fuse_deputy_act(deputy, 9, false) && answer() == NO_ANSWER);
+    assert_true(fuse_deputy_act(deputy, 9, 0, false) && answer() == NO_ANSWER);
     assert_true(rows[SMALL].begun_ns == 9 && rows[SMALL + 1].deputy == KEEP_OWED);
     ask(FUSE_RELEASE, 6);
-    assert_true(fuse_deputy_act(deputy, 9, true));
+    assert_true(fuse_deputy_act(deputy, 9, 0, true));
     assert_true(answer() == -EIO && answer() == -EIO && answer() == NO_ANSWER);
     assert_true(rows[SMALL].state == KEEP_FREE && rows[SMALL + 2].deputy == KEEP_OWED);
 }
@@ -122,14 +135,14 @@ static void full_buffers(void **state)
     for (uint32_t number = SMALL; number < last; number++)
         rows[number] = (struct keep_request){.state = KEEP_REQUEST, .deputy = KEEP_OWED};
     ask(FUSE_FLUSH, 2);
-    assert_true(fuse_deputy_act(deputy, 9, true) && answer() == -EIO);
+    assert_true(fuse_deputy_act(deputy, 9, 0, true) && answer() == -EIO);
     assert_int_equal(rows[last].state, KEEP_FREE); /* it is spared */
     ask(FUSE_RELEASE, 4);
-    assert_true(fuse_deputy_act(deputy, 9, true) && answer() == -EIO);
+    assert_true(fuse_deputy_act(deputy, 9, 0, true) && answer() == -EIO);
     assert_int_equal(rows[last].deputy, KEEP_OWED);
     ask(FUSE_MKDIR, 6);
-    assert_true(!fuse_deputy_act(deputy, 9, false) && answer() == NO_ANSWER);
-    assert_true(fuse_deputy_act(deputy, 9, true) && answer() == -EIO);
+    assert_true(!fuse_deputy_act(deputy, 9, 0, false) && answer() == NO_ANSWER);
+    assert_true(fuse_deputy_act(deputy, 9, 0, true) && answer() == -EIO);
 }
 
 /* V1. A lock of the open file stands for that of another process. */
@@ -137,9 +150,9 @@ static void beside_a_daemon(void **state)
 {
     assert_int_equal(fcntl(fds.memory, F_OFD_SETLK, &(struct flock){.l_type = F_WRLCK}), 0);
     ask(FUSE_MKDIR, 2);
-    assert_true(!fuse_deputy_act(deputy, 9, true) && answer() == NO_ANSWER);
+    assert_true(!fuse_deputy_act(deputy, 9, 0, true) && answer() == NO_ANSWER);
     assert_int_equal(fcntl(fds.memory, F_OFD_SETLK, &(struct flock){.l_type = F_UNLCK}), 0);
-    assert_true(fuse_deputy_act(deputy, 9, true) && answer() == -EIO);
+    assert_true(fuse_deputy_act(deputy, 9, 0, true) && answer() == -EIO);
 }
 
 static void unsent(void **state)
@@ -157,6 +170,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_teardown(what_a_daemon_has_left, free_rows),
+        cmocka_unit_test_teardown(deadlines_count_on, free_rows),
         cmocka_unit_test_teardown(what_is_owed_keeps_its_order, free_rows),
         cmocka_unit_test_teardown(full_buffers, free_rows),
         cmocka_unit_test(beside_a_daemon),
