@@ -1,7 +1,8 @@
 /* SPDX-License-Identifier: MIT */
 /* Requests of a client: map/ask.c, for as long as the caller has patience. An adapter says how long
  * that is, for the fiber that serves one call of a program; else it is io_timeout. Fibers that do
- * part of that call take the patience over. */
+ * part of that call take the patience over. Verbs that queue for a file get a patience if they have
+ * none, because each of their requests would else wait anew. */
 #include "client/client_internal.h"
 
 #include "base/assert.h"
@@ -47,6 +48,27 @@ void client_patience_use(struct client_patience *patience)
     struct client_work *work = fiber_work();
     assert(work);
     work->patience = patience;
+}
+
+void client_verb_begin(struct client_verb *verb, struct client *client)
+{
+    verb->outer = fiber_work();
+    if (client_patience_now())
+        return;
+    client_patience_init(&verb->patience);
+    verb->patience.until_ns = client_deadline_ns(client, env_now_ns());
+    if (!verb->outer)
+        client_work_begin(&verb->work, client, NULL);
+    client_patience_use(&verb->patience);
+}
+
+void client_verb_end(struct client_verb *verb)
+{
+    if (client_patience_now() != &verb->patience)
+        return;
+    client_patience_use(NULL);
+    if (!verb->outer)
+        client_work_end(&verb->work);
 }
 
 void client_patience_drop(struct client *client, struct client_patience *patience)

@@ -341,7 +341,7 @@ static void queue_body(void)
         }
         while (queue.ended < THREADS)
             fiber_sleep(100 * NS_PER_MS);
-        CHECK(env_now_ns() - start_ns < (queue.verb == QUEUE_WRITES ? 4 : 7) * NS_PER_S);
+        CHECK(env_now_ns() - start_ns < 4 * NS_PER_S);
     }
 }
 

@@ -127,8 +127,8 @@ void client_note_in_vain(void);
 void client_waited_in_vain(struct client *client, uint64_t replies, uint64_t began_ns);
 /* Wait for the queue, or for a moment. False at once if the caller's patience is over. */
 may_yield bool client_wait(struct waitq *wait, uint64_t deadline_ns);
-/* Lock the mutex in any case. -EIO: that has taken all of the caller's time. Else each of those who
- * wait for silent servers would begin a timeout of his own, one after the other. */
+/* Lock the mutex in any case. -EIO: that has taken all of the caller's time. Call it within
+ * client_verb_begin, so that the caller has only the rest of that time afterwards. */
 may_yield must_check int client_queue(const struct client *client, struct fiber_mutex *mutex);
 /* As client_deadline_ns, for what keeps open files and locks alive: no program waits for it, and
  * giving up would lose them though the servers still have our session. */

@@ -60,6 +60,8 @@ int client_append(struct client_file *file, struct buf_slice data, bool more)
     struct client_inode *inode = client_inode_get(file->inode);
     struct held_write write;
     struct client_change change;
+    struct client_verb verb;
+    client_verb_begin(&verb, inode->client);
     held_write_begins(inode, &write, inode->attr.size, UINT32_MAX);
     kept_wait_turn(inode);
     const int queued = client_queue(inode->client, &inode->append_lock);
@@ -82,6 +84,7 @@ int client_append(struct client_file *file, struct buf_slice data, bool more)
     client_change_end(&change);
     fiber_mutex_unlock(&inode->append_lock);
     held_write_ends(inode, &write);
+    client_verb_end(&verb);
     result = MIN(result, 0);
     if (result == 0)
         inode->client->stats.write_bytes += data.bytes;

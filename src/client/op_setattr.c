@@ -132,6 +132,8 @@ int client_setattr(struct client *client, const struct client_cred *cred, uint64
                    const struct client_setattr *set, struct wire_attr *ret_attr)
 {
     struct client_change change;
+    struct client_verb verb;
+    client_verb_begin(&verb, client);
     int result = client_change_begin(&change, client, ino, 0);
     known_change_begins(client, ino);
     if (set->valid & (META_SET_ATIME | META_SET_ATIME_NOW))
@@ -140,6 +142,7 @@ int client_setattr(struct client *client, const struct client_cred *cred, uint64
         result = set_all(client, cred, ino, set, ret_attr);
     known_change_ends(client, ino);
     client_change_end(&change);
+    client_verb_end(&verb);
     return result;
 }
 

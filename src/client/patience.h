@@ -2,9 +2,8 @@
 #ifndef CFS_CLIENT_PATIENCE_H
 #define CFS_CLIENT_PATIENCE_H
 
+#include "client/kept.h"
 #include "env/env.h"
-
-struct client;
 
 /* How long a caller wants to wait. */
 struct client_patience {
@@ -19,6 +18,14 @@ void client_patience_end(struct client_patience *patience);
 /* From now on, the calls of this fiber wait so long. It is at work (client_work_begin). NULL: as
  * long as the client's options say. */
 void client_patience_use(struct client_patience *patience);
+/* A verb whose waits have one io_timeout together, also if its caller has no patience. */
+struct client_verb {
+    struct client_patience patience;
+    struct client_work work;
+    struct client_work *outer; /* of the fiber before; or NULL */
+};
+void client_verb_begin(struct client_verb *verb, struct client *client);
+void client_verb_end(struct client_verb *verb);
 /* Has the time of a wait for servers run out? 0 never does. A stop of this process does not end it
  * (env/stop.h). */
 bool client_is_due(uint64_t deadline_ns);
