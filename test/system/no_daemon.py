@@ -61,6 +61,10 @@ class Mount:
             "--pid-file", f"{self.path}.pid", env={**os.environ, **(env or {})})
         self.keeper = int(cluster.read_text(f"{self.path}.pid").split()[0])
         self.limits = prlimit(self.keeper, resource.RLIMIT_AS)
+        for _ in range(20):  # io_timeout may be a second, and other scenes stop the servers or keep the cores busy
+            with contextlib.suppress(OSError):
+                self.file = self.open("file")
+                return
         self.file = self.open("file")
 
     def open(self, name):
@@ -83,10 +87,10 @@ class Mount:
 
     def kill_with_unsent(self, closes=False):
         """The daemon dies with bytes that no server has."""
-        os.write(self.file, DATA)
-        os.fsync(self.file)
         daemon = cluster.child(self.keeper)
         with SERVERS, contextlib.ExitStack() as stops:
+            os.write(self.file, DATA)
+            os.fsync(self.file)
             os.write(self.file, DATA)  # the lease is fresh now
             stop_servers(self.demo, stops)
             os.write(self.file, DATA)
