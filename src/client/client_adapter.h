@@ -105,6 +105,8 @@ struct client_closing {
 };
 typedef may_yield bool (*client_closes_fn)(void *context, const struct client_closing *closing);
 void client_on_closes(struct client *client, client_closes_fn fn);
+/* No program will write by this file any more, so other clients may run it (META_BY_PROGRAM). */
+void client_file_lets_run(struct client_file *file);
 /* What a file was opened for, by an adapter that says so; counted until it is released. */
 enum client_use {
     CLIENT_USE_UNSAID,

@@ -46,6 +46,15 @@ static bool excludes_runs(const struct client_file *file)
     return (file->access & META_WRITES) && (file->access & META_BY_PROGRAM);
 }
 
+/* The server asks before it refuses anybody, so it need not hear of this. */
+void client_file_lets_run(struct client_file *file)
+{
+    if (!excludes_runs(file))
+        return;
+    file->inode->busy_files--;
+    file->access &= ~(uint32_t)META_BY_PROGRAM;
+}
+
 /* Note where the open is registered, and what it allows. */
 static void file_place(struct client_file *file, const struct meta_call *answer)
 {

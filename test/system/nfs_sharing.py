@@ -14,7 +14,7 @@ from cluster import Failure, check, wait_for
 from nfs_lab import MIB, Lab, LocalLocks, contents, meanwhile, put_file, same, stopped
 from nfs_rpc import PATIENCE_S, user
 from nfs_wire3 import DIR, FILE_SYNC, NFS3, NLM, NSM, UNSTABLE, LockHost, expect, next_of, sattr
-from nfs_wire4 import ALL, ANONYMOUS, NFS4, NO_DELEGATION, READ, WRITE, Client4, Owner, create, op
+from nfs_wire4 import ALL, ANONYMOUS, BOTH, NFS4, NO_DELEGATION, READ, WRITE, Client4, Owner, create, op
 
 SHORT_LEASE_S = 4  # of gateway 3
 RECALL_S = 0.9  # a little less than the cluster waits for a delegation
@@ -74,6 +74,37 @@ def running(lab):
     same(cluster.outcome(lambda: subprocess.run([path, os.devnull], check=True)), "ETXTBSY", "a program that is open")
     fourth.close(file)
     subprocess.run([path, os.devnull], check=True)
+
+
+def readers(lab):
+    """Who only reads a program does not keep it from running, even if the gateway has opened it for writing before."""
+    path, third, fourth = lab.folder("readers"), lab.gateways[1].v3(), lab.gateways[2].v4(2)
+    top, program, outcomes = third.mount("/data/readers"), contents(shutil.which("cat")), {}
+
+    def run(name):
+        outcomes[name] = cluster.outcome(lambda: subprocess.call([f"{path}/{name}", os.devnull]))
+
+    file = fourth.open(top, "downgraded", BOTH, how=create({"mode": 0o755}))
+    fourth.write(file, 0, program)
+    downgrade = op.OPEN_DOWNGRADE(file.stateid, file.owner.next(), READ, 0)
+    file.stateid = expect(fourth.at(file.fh, downgrade)).OPEN_DOWNGRADE.stateid
+    run("downgraded")
+    check(fourth.read(file) == program, "the program, after the downgrade")
+    file = fourth.open(top, "downgraded", BOTH, owner=file.owner)
+    same(cluster.outcome(lambda: subprocess.call([path + "/downgraded"])), "ETXTBSY", "a program that is written again")
+    fourth.close(file)
+
+    file = fourth.open(top, "made", READ, how=create({"mode": 0o755}))
+    put_file(path + "/made", program, 0o755)
+    run("made")
+    fourth.close(file)
+
+    fh, host = third.create(top, "locked", 0o755), LockHost("127.0.0.68").connect(lab.gateways[1].address)
+    expect(third.write(fh, 0, program))
+    expect(host.lock(fh, 0, 1, exclusive=False), "GRANTED")
+    run("locked")
+    expect(host.unlock(fh, 0, 0), "GRANTED")
+    same(outcomes, dict.fromkeys(outcomes, 0), "programs that have readers")
 
 
 def delegated(client, top, name):
@@ -461,8 +492,8 @@ def test():
     lab.gateway(1)
     lab.gateway(2)
     lab.gateway(3, "--lease", f"{SHORT_LEASE_S}s")
-    lab.run(coherence, running, (recalls, 0), (recalls, 1), granting, locks, many_ranges, waiting, cancelling, rebooting,
-            losing, idle, trunking, keeping, expiring, renaming, outage)
+    lab.run(coherence, running, readers, (recalls, 0), (recalls, 1), granting, locks, many_ranges, waiting, cancelling,
+            rebooting, losing, idle, trunking, keeping, expiring, renaming, outage)
 
 
 cluster.main(test)

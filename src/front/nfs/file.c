@@ -19,7 +19,8 @@
  * O4. A file for writing is in the table before delegations are recalled, and none is granted while
  *     it is there.
  * O5. A file for writing keeps mounts from running it, and the other way round (ETXTBSY). One that
- *     only waits for further calls is closed when a mount asks.
+ *     only waits for further calls is closed when a mount asks. Who only reads has no such file, or
+ *     one that does not count any more.
  *
  * Limits. Share reservations hold within this gateway. */
 #include "front/nfs/file.h"
@@ -168,19 +169,24 @@ void files_drop(struct nfs_gateway *gateway, uint64_t ino)
     }
 }
 
-/* O5 */
+void nfs_file_end_writing(struct nfs_file *file)
+{
+    if (file && file->open)
+        client_file_lets_run(file->open);
+}
+
+/* O5. The mount does not wait for the close, which may have much to send (O3). */
 bool files_close_idle(void *context, const struct client_closing *closing)
 {
     struct nfs_gateway *gateway = context;
-    const struct nfs_file *file;
+    struct nfs_file *file;
     files_drop(gateway, closing->ino);
     for_each_file(file, gateway, closing->ino)
     {
-        if ((file->access & NFS_WRITES) && file->refs > 0)
-            return true;
+        if (file->refs == 0)
+            nfs_file_end_writing(file);
     }
-    fiber_sleep_until(closing->deadline_ns);
-    return false;
+    return true;
 }
 
 bool files_any(const struct nfs_gateway *gateway)
@@ -279,7 +285,8 @@ static struct nfs_file *find_shared(struct nfs_call *call, const struct nfs_node
     struct nfs_file *file;
     for_each_file(file, call->gateway, node->ino)
     {
-        if (file->user == user && file->node.export == node->export &&
+        const bool writes_alike = !((file->access ^ access) & NFS_WRITES); /* O5 */
+        if (file->user == user && file->node.export == node->export && writes_alike &&
             (file->access & access) == access)
             return nfs_file_get(file);
     }

@@ -40,11 +40,13 @@ may_yield must_check int nfs_file_create(struct nfs_call *call, const struct nfs
                                          struct nfs_file **ret_file);
 struct nfs_file *nfs_file_get(struct nfs_file *file);
 void nfs_file_put(struct nfs_file *file); /* NULL is fine */
+/* No call will write by this file any more, so mounts may run it. NULL is fine. */
+void nfs_file_end_writing(struct nfs_file *file);
 bool files_write(const struct nfs_gateway *gateway, uint64_t ino);
 /* The inode has lost a name: close what only waits for further calls. */
 void files_drop(struct nfs_gateway *gateway, uint64_t ino);
 /* For client_on_closes: a mount wants to run the file. context: the gateway. */
-may_yield bool files_close_idle(void *context, const struct client_closing *closing);
+bool files_close_idle(void *context, const struct client_closing *closing);
 bool files_any(const struct nfs_gateway *gateway);
 
 /* At most NFS_IO_MAX bytes. End ret_data with client_data_fini. */

@@ -186,6 +186,8 @@ static int add_state(struct nfs_call *call, struct opening *open)
         state->file = nfs_file_get(open->file);
     if ((open->access & NFS_WRITES) && !state->writer)
         state->writer = nfs_file_get(open->file);
+    if (!(open->access & NFS_WRITES))
+        nfs_file_end_writing(open->file); /* a new file is open for both */
     state->share.access |= open->access;
     state->share.deny |= open->args->deny;
     call->compound->current.stateid = open->res.stateid = state->id;
@@ -260,6 +262,10 @@ int v4_op_downgrade(struct nfs_call *call, const void *in)
         return result;
     if (access == 0 || (access & ~state->share.access) || (args->deny & ~state->share.deny))
         return -EINVAL;
+    if (access == NFS_READS) { /* the reader's file, or a lock's, may be open for both */
+        nfs_file_end_writing(state->file);
+        nfs_file_end_writing(state->writer);
+    }
     struct nfs_file **unused = access == NFS_READS ? &state->writer : &state->file;
     if (access != BOTH) {
         nfs_file_put(*unused);
