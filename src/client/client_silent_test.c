@@ -6,6 +6,7 @@
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
+#include <time.h>
 
 #include <cmocka.h>
 
@@ -170,6 +171,37 @@ static void times_pass_a_silent_group(void **state)
     fake_play(3, times_body);
 }
 
+/* The real CPU time for many times of the first group. */
+static clock_t cost_of_times(void)
+{
+    enum { TIMES = 2000 };
+    const clock_t began = clock();
+    for (uint32_t i = 0; i < TIMES; i++) {
+        (void)keep_time_back(client_file_ino(test.well) + TIMES + i);
+        fiber_sleep(NS_PER_MS);
+    }
+    fiber_sleep(CLIENT_LAZY_NS + SOON_NS);
+    return clock() - began;
+}
+
+static void backlog_body(void)
+{
+    enum { BACKLOG = 30000, NOISE = 10 };
+    start();
+    const clock_t alone = cost_of_times();
+    for (uint32_t i = 0; i < BACKLOG; i++)
+        (void)keep_time_back(SILENT_INO + i);
+    fiber_sleep(CLIENT_LAZY_NS + SOON_NS);
+    const clock_t beside = cost_of_times();
+    print_message("CPU time: %ld us alone, %ld us beside a backlog\n", alone, beside);
+    CHECK(beside < NOISE * alone + CLOCKS_PER_SEC / 10);
+}
+
+static void waiting_times_cost_nothing(void **state)
+{
+    fake_play(6, backlog_body);
+}
+
 static void start_keeping_back(void)
 {
     fake.free_bytes = 1ull << 40;
@@ -224,9 +256,10 @@ static void writes_pass_bytes_that_wait(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(changes_pass_a_crowd),     cmocka_unit_test(slots_are_reserved_by_group),
-        cmocka_unit_test(writes_pass_a_crowd),      cmocka_unit_test(times_pass_a_silent_group),
-        cmocka_unit_test(times_pass_waiting_bytes), cmocka_unit_test(writes_pass_bytes_that_wait),
+        cmocka_unit_test(changes_pass_a_crowd),       cmocka_unit_test(slots_are_reserved_by_group),
+        cmocka_unit_test(writes_pass_a_crowd),        cmocka_unit_test(times_pass_a_silent_group),
+        cmocka_unit_test(times_pass_waiting_bytes),   cmocka_unit_test(writes_pass_bytes_that_wait),
+        cmocka_unit_test(waiting_times_cost_nothing),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -38,6 +38,7 @@ struct client_inode *client_inode_take(struct client *client, uint64_t ino)
         held_init(&inode->held);
         behind_init(&inode->behind);
         list_init(&inode->lazy.link);
+        list_init(&inode->lazy.turn);
         list_init(&inode->changed_link);
         htable_insert(&client->inodes, &inode->node, hash_u64(ino));
     }
@@ -58,6 +59,7 @@ void client_inode_free(struct client_inode *inode)
     loss_forget(inode);
     list_remove(&inode->changed_link);
     list_remove(&inode->lazy.link);
+    list_remove(&inode->lazy.turn);
     htable_remove(&inode->client->inodes, &inode->node);
     mem_free(inode->inline_data);
     mem_free(inode->dirty);

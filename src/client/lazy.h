@@ -9,20 +9,21 @@
 
 struct client;
 struct client_inode;
+struct lazy_sender;
 
 struct client_lazy {
-    struct list inodes; /* with a time to be sent, in the order in which they are due */
+    struct list inodes; /* with a time to be sent */
+    struct list young;  /* those of them that no sender has yet, as they are due */
     struct waitq wait;
-    bool has_sender[MAP_GROUPS_MAX + 1]; /* by group */
+    struct lazy_sender *senders[MAP_GROUPS_MAX + 1]; /* by group; or NULL */
 };
-
-enum lazy_bytes { LAZY_BYTES_UNSEEN, LAZY_BYTES_AWAITED, LAZY_BYTES_SETTLED };
 
 /* Of an inode. */
 struct inode_lazy {
     struct list link; /* in client_lazy.inodes, or in none */
+    struct list turn; /* in client_lazy.young, in the queue of a sender, or in none */
     uint64_t due_ns;
-    enum lazy_bytes bytes; /* that were kept back when it became due */
+    bool has_waited; /* for bytes that were kept back */
 };
 
 void lazy_init(struct client_lazy *lazy);
