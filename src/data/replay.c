@@ -36,8 +36,8 @@
  *     given up is retired (client/slot.c).
  *
  * Cost. A row more in a batch. The primary looks for it only if the request has OBJ_RETRY. A
- * session uses as many slots as it had requests at a time, and one for each request that it gave
- * up.
+ * session uses as many slots as it had requests at a time, and up to as many again after each
+ * request that it gave up.
  *
  * How long. A primary that sees a session's rows unchanged for DATA_REPLAY_TTL_NS takes it for
  * gone. A record then deletes the rows, and names their content: a row that changes before the
