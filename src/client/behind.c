@@ -379,6 +379,25 @@ int behind_settle(struct client_inode *inode)
     return await_count(inode, &inode->behind.settled);
 }
 
+bool behind_has_runs(const struct client *client)
+{
+    struct kept_unsent unsent = {0};
+    kept_unsent_add_runs(&unsent, client->behind_room.kept);
+    return unsent.any;
+}
+
+void behind_settle_all(struct client *client)
+{
+    for (uint32_t i = 0; i < KEPT_RUNS; i++) {
+        const uint64_t ino = client->behind_room.kept[i].ino;
+        if (ino == 0)
+            continue;
+        struct client_inode *inode = client_inode_take(client, ino);
+        (void)!behind_settle(inode); /* its runs stay */
+        client_inode_put(inode);
+    }
+}
+
 int behind_await_bytes(struct client_inode *inode)
 {
     return await_count(inode, &inode->behind.placed);

@@ -99,6 +99,10 @@ may_yield must_check bool behind_take_once(struct client_inode *inode, uint64_t 
 may_yield must_check int behind_settle(struct client_inode *inode);
 /* The same, but the new size may still be on its way. After a fence the bytes may be sent again. */
 may_yield must_check int behind_await_bytes(struct client_inode *inode);
+/* Has any inode bytes that are not sent? */
+bool behind_has_runs(const struct client *client);
+/* behind_settle for each of them. */
+may_yield void behind_settle_all(struct client *client);
 /* From behind_stop to behind_go nothing is taken. behind_stop settles; behind_go follows in any
  * case. */
 may_yield must_check int behind_stop(struct client_inode *inode);

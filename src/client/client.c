@@ -252,6 +252,7 @@ static may_yield void flush_all_fiber(void *arg)
 {
     struct flush_all *flush = arg;
     struct client_inode *inode;
+    behind_settle_all(flush->client); /* an inode's time may be sent before its last bytes */
     while ((inode = lazy_find(flush->client)) != NULL) { /* each round clears one, even in vain */
         client_inode_get(inode);
         if (client_inode_flush(inode) < 0)
@@ -275,7 +276,7 @@ static may_yield void flush_all_fiber(void *arg)
 static may_yield void flush_to_end(struct client *client, bool has_next)
 {
     uint64_t deadline_ns = env_now_ns() + END_NS;
-    if (lazy_find(client) || writer_find(client, has_next)) {
+    if (behind_has_runs(client) || lazy_find(client) || writer_find(client, has_next)) {
         struct flush_all *flush = mem_zalloc(sizeof *flush);
         flush->client = client;
         flush->has_next = has_next;

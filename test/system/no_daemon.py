@@ -253,6 +253,28 @@ def ended(demo, name, end):
         mount.has_arrived()
 
 
+def several_files(demo):
+    """The next daemon finds its mount ended. It sends the bytes of all files, though it is done with the first one long before the second."""
+    with Mount(demo, "several", "hard") as mount:
+        pieces = {mount.file: 4, mount.open("second"): 50}
+        for file in pieces:
+            os.write(file, DATA)
+            os.fsync(file)
+        with SERVERS, forks.stopped(mount.keeper), contextlib.ExitStack() as stops:
+            for file in pieces:
+                os.write(file, DATA)  # the lease is fresh now
+            stop_servers(demo, stops)
+            for file, count in pieces.items():
+                for piece in range(1, count + 1):
+                    os.pwrite(file, b"piece", 2 * len(DATA) + 10 * piece)
+            os.kill(cluster.child(mount.keeper), signal.SIGKILL)
+            force_and_detach = 3
+            check(ctypes.CDLL(None).umount2(mount.path.encode(), force_and_detach) == 0, "umount")
+        mount.await_end()
+        found = [cluster.read(f"{demo.mnt}/several-{name}").count(b"piece") for name in ("file", "second")]
+        check(found == list(pieces.values()), f"only {found} pieces have arrived")
+
+
 def given_up(demo):
     """Only SIGQUIT loses the bytes. Until then, a program that has a file open gets errors."""
     with Mount(demo, "quit", "hard") as mount:
@@ -425,6 +447,7 @@ def test():
     demo = Cluster(size="1G")
     home = home_of_user(demo)
     scenes = [(refused,), (locked_again,), (held,), (writeback,), (given_up,), (start_hangs,), (starts_slowly,), (scarce,), (forced,), (only_time,), (queues, None),
+              (several_files,),
               (ended, "unmounted", end_by_umount),
               (ended, "terminated", lambda mount: os.kill(mount.keeper, signal.SIGTERM))]
     if home:
