@@ -275,6 +275,13 @@ def several_files(demo):
         check(found == list(pieces.values()), f"only {found} pieces have arrived")
 
 
+def small_core(demo):
+    """Linux would give each page of the keeper's memory to a core dump, and to the keeper for good. No daemon starts meanwhile."""
+    maps = re.findall(r"memfd:claudefs-mount.*?^Size: +(\d+) kB.*?^VmFlags:(.*?)$", cluster.read_text(f"/proc/{demo.mount_pid()}/smaps"), re.S | re.M)
+    dumped = sum(int(size) << 10 for size, flags in maps if "dd" not in flags.split())
+    check(maps and dumped < 100 * MIB, f"a core dump has {dumped // MIB} MiB of the keeper's memory")
+
+
 def given_up(demo):
     """Only SIGQUIT loses the bytes. Until then, a program that has a file open gets errors."""
     with Mount(demo, "quit", "hard") as mount:
@@ -447,7 +454,7 @@ def test():
     demo = Cluster(size="1G")
     home = home_of_user(demo)
     scenes = [(refused,), (locked_again,), (held,), (writeback,), (given_up,), (start_hangs,), (starts_slowly,), (scarce,), (forced,), (only_time,), (queues, None),
-              (several_files,),
+              (several_files,), (small_core,),
               (ended, "unmounted", end_by_umount),
               (ended, "terminated", lambda mount: os.kill(mount.keeper, signal.SIGTERM))]
     if home:

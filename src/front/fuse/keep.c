@@ -441,6 +441,8 @@ int fuse_keep_open(const struct fuse_keep_fds *fds, struct fuse_keep **ret_keep)
         mmap(NULL, sizeof *memory, PROT_READ | PROT_WRITE, flags | MAP_NORESERVE, fds->memory, 0);
     if (memory == MAP_FAILED)
         return -errno;
+    /* A core dump would fill all its holes. That takes longer than locks last without a daemon. */
+    (void)madvise(memory, sizeof *memory, MADV_DONTDUMP);
     memory->layout = keep_layout();
     memory->client.life++;
     struct fuse_keep *keep = mem_zalloc(sizeof *keep);
