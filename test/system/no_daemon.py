@@ -282,6 +282,14 @@ def small_core(demo):
     check(maps and dumped < 100 * MIB, f"a core dump has {dumped // MIB} MiB of the keeper's memory")
 
 
+def limited(demo):
+    """A mount names the limit that keeps it from starting."""
+    os.mkdir(path := f"{demo.base}/limited")
+    for limit, name in (("--as", "ulimit -v"), ("--fsize", "ulimit -f")):
+        said = cluster.complaint(69, "prlimit", f"{limit}={1024 * MIB}", CLAUDEFS, "mount", demo.status()["nodes"][0]["addr"], path, "--log", path + ".log")
+        check(name in said, f"the message does not name {name}: {said}")
+
+
 def given_up(demo):
     """Only SIGQUIT loses the bytes. Until then, a program that has a file open gets errors."""
     with Mount(demo, "quit", "hard") as mount:
@@ -454,7 +462,7 @@ def test():
     demo = Cluster(size="1G")
     home = home_of_user(demo)
     scenes = [(refused,), (locked_again,), (held,), (writeback,), (given_up,), (start_hangs,), (starts_slowly,), (scarce,), (forced,), (only_time,), (queues, None),
-              (several_files,), (small_core,),
+              (several_files,), (small_core,), (limited,),
               (ended, "unmounted", end_by_umount),
               (ended, "terminated", lambda mount: os.kill(mount.keeper, signal.SIGTERM))]
     if home:
