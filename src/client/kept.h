@@ -105,7 +105,7 @@ struct kept_list {
     uint32_t next_free; /* as in client_locks.free_list */
     struct range_lock many[2][RANGE_LOCKS_MAX];
 };
-enum { KEPT_LOCKERS = 1 << 20, KEPT_LISTS = 32768 };
+enum { KEPT_LOCKERS = 1 << 18, KEPT_LISTS = 32768 }; /* a mount is to fit into ulimit -v of 2 GiB */
 
 /* Bytes that a program was told are written, and that are not on the servers yet (behind.c). */
 struct kept_run {

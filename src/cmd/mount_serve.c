@@ -263,9 +263,9 @@ static const char *why_not(int result)
     if (result == -EACCES || result == -EPERM)
         return "/dev/fuse or the mount point is not for this user";
     if (result == -ENOMEM)
-        return "it gets no memory; a mount needs 2.5 GiB of address space (ulimit -v)";
+        return "it gets no memory; a mount needs 2 GiB of address space (ulimit -v)";
     if (result == -EFBIG)
-        return "a mount needs a memory file of 2.3 GiB, most of it holes (ulimit -f)";
+        return "a mount needs a memory file of 1.7 GiB, most of it holes (ulimit -f)";
     if (result == -EIO)
         return "fusermount3 refused; its reason is in the log";
     return error_text(result);

@@ -283,11 +283,14 @@ def small_core(demo):
 
 
 def limited(demo):
-    """A mount names the limit that keeps it from starting."""
+    """A mount names the limit that keeps it from starting. Limits of 2 GiB do not."""
     os.mkdir(path := f"{demo.base}/limited")
     for limit, name in (("--as", "ulimit -v"), ("--fsize", "ulimit -f")):
         said = cluster.complaint(69, "prlimit", f"{limit}={1024 * MIB}", CLAUDEFS, "mount", demo.status()["nodes"][0]["addr"], path, "--log", path + ".log")
         check(name in said, f"the message does not name {name}: {said}")
+    with demo.second_mount(name="limited", enter=lambda: [resource.setrlimit(kind, (2048 * MIB,) * 2)
+                                                          for kind in (resource.RLIMIT_AS, resource.RLIMIT_FSIZE)]):
+        cluster.put(f"{path}/limited", DATA)
 
 
 def given_up(demo):
