@@ -663,6 +663,13 @@ bool cluster_run_fiber(struct cluster *cluster, struct sim_node *host, fiber_fn 
     return cluster_run_until_set(cluster->sim, done, 600 * NS_PER_S);
 }
 
+void cluster_set_full(struct cluster *cluster, bool is_full)
+{
+    for (uint32_t i = 0; i < cluster->node_count; i++)
+        sim_disk_set_full(cluster->sim, cluster->members[i].disk, is_full);
+    sim_run_for(cluster->sim, NS_PER_S);
+}
+
 uint32_t cluster_index_of(const struct cluster *cluster, uint32_t id)
 {
     for (uint32_t i = 0; i < cluster->node_count; i++) {

@@ -116,6 +116,8 @@ may_yield must_check int cluster_remove(struct cluster *cluster, struct map_clie
                                         uint32_t index);
 /* The index of the member with that id, which must be there. */
 uint32_t cluster_index_of(const struct cluster *cluster, uint32_t id);
+/* All disks become full, or have room again. A second passes. */
+void cluster_set_full(struct cluster *cluster, bool is_full);
 /* Does nothing depend on the node any more? */
 bool cluster_is_drained(const struct cluster *cluster, struct map_client *map, uint32_t index);
 /* Is it out of the map? */

@@ -414,13 +414,6 @@ static may_yield void free_fiber(void *arg)
     run->done = true;
 }
 
-static void set_full(struct run *run, bool is_full)
-{
-    for (uint32_t i = 0; i < NODES; i++)
-        sim_disk_set_full(run->cluster.sim, run->cluster.members[i].disk, is_full);
-    sim_run_for(run->cluster.sim, NS_PER_S);
-}
-
 /* After hoard_fiber. Pieces do not grow into the reserve for deletes; all else goes on. */
 static may_yield void full_fiber(void *arg)
 {
@@ -435,9 +428,9 @@ static may_yield void full_fiber(void *arg)
 static void mount_dies(struct run *run)
 {
     on(run, 0, hoard_fiber);
-    set_full(run, true);
+    cluster_set_full(&run->cluster, true);
     on(run, 0, full_fiber);
-    set_full(run, false);
+    cluster_set_full(&run->cluster, false);
     sim_node_crash(run->mounts[0].host);
     sim_run_for(run->cluster.sim, ENDED_NS);
     on(run, 1, free_fiber);

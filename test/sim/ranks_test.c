@@ -282,13 +282,6 @@ static may_yield void lists_fiber(void *arg)
 
 /* ---- room ------------------------------------------------------------------------------------ */
 
-static void set_full(struct run *run, bool is_full)
-{
-    for (uint32_t i = 0; i < NODES; i++)
-        sim_disk_set_full(run->cluster.sim, run->cluster.members[i].disk, is_full);
-    sim_run_for(run->cluster.sim, NS_PER_S);
-}
-
 /* L11. Locks get a part of the reserve, and an unlock gives its share back. */
 static may_yield void full_fiber(void *arg)
 {
@@ -328,9 +321,9 @@ static bool run_seed(uint64_t seed, bool asked)
     cluster_set_misses(&run->cluster, 0);
     on(run, 0, lists_fiber);
     job(run);
-    set_full(run, true);
+    cluster_set_full(&run->cluster, true);
     on(run, 1, full_fiber);
-    set_full(run, false);
+    cluster_set_full(&run->cluster, false);
     on(run, 1, roomy_fiber);
     EXPECT(run->failed || cluster_fsck(&run->cluster, true, &found) == 0);
     const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
