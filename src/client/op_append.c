@@ -77,7 +77,7 @@ int client_append(struct client_file *file, struct buf_slice data, bool more)
             result = append_inode(inode, data);
         while (result == -ERR_REVOKED || result == -ERR_TRUNCATED);
     }
-    /* Nothing has yielded since held_give, so no recall has gone on. */
+    /* H29 in held_recall.c. A yield after held_give would let a recall end before this. */
     const bool goes_on = more && result >= 0 && write.number > inode->held.parts_ended;
     inode->held.part_of = goes_on ? file : NULL;
     inode->held.part_ns = env_now_ns();

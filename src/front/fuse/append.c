@@ -21,8 +21,8 @@
  * J3. If no visit is possible, only parts of more than half a request count as cut. A recall then
  *     waits until no such part has come for GAP_NS, or for UNVISITED_NS in all.
  * J4. A rename, a link or an unlink has the lock of its files, so their appends have ended. A visit
- *     would wait for that call, the call for another mount's directory, and the program that has
- *     locked that directory for the recall.
+ *     would close a circle of waits. It would wait for that call. The call may wait for a directory
+ *     of another mount. The program that has locked that directory may wait for the recall.
  * J5. A recall also gives its visit up if that waits for the lock of the root for long. It then
  *     waits as in J3. An open in the root may have that lock, and wait for another mount whose
  *     visit is stuck in the same way.
