@@ -82,6 +82,10 @@ bool client_is_paged(const struct client_file *file);
  * the file ends the call, too. */
 uint64_t client_append_part_ns(struct client *client, uint64_t ino);
 void client_append_ended(struct client *client, uint64_t ino);
+/* Before a client_append: the adapter's number for who calls; 0: it does not know. The call of
+ * another known one has ended. client_appender: the last such number. */
+void client_append_by(struct client_file *file, uint32_t appender);
+uint32_t client_appender(struct client *client, uint64_t ino);
 /* client_flush_all, if another process continues the session. It gets the write leases of files
  * whose append may go on. */
 may_yield void client_flush_for_next(struct client *client);

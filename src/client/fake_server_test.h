@@ -94,6 +94,8 @@ void fake_set_primary(uint32_t group, uint32_t node);
 void fake_server_spawn(uint32_t index);
 /* A client with options, on the client node: call from a fiber there. */
 may_yield struct client *fake_client(const struct client_options *options);
+/* Recall the write lease of an open file as a server does: again and again, until it is given. */
+may_yield void fake_recall_writer(struct client *client, uint64_t ino);
 /* Run body in a fiber of the client node until it returns, or fail after a virtual hour. */
 void fake_run(void (*body)(void));
 /* The same; step is called from outside all fibers each 5 ms of virtual time meanwhile. */

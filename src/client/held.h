@@ -46,6 +46,7 @@ struct client_held {
     const struct client_file *part_of; /* whose append may have another part; or NULL */
     uint64_t parts_ended;              /* no part follows the writes up to this number */
     uint64_t part_ns;                  /* when its last part has ended */
+    uint32_t appender;                 /* client_append_by */
     struct client_turn turn;
     struct waitq wait;
 };

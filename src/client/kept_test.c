@@ -262,6 +262,19 @@ static void latch_body(void)
     CHECK(recalled == 0);
 }
 
+/* H30 in held.c: so may the lease of a file whose append may go on. No server has said which. */
+static void inherited_part_body(void)
+{
+    struct client_opened opened;
+    client_file_opened(create(next_client(), "file"), &opened);
+    opened.access |= META_WRITES | META_APPENDS;
+    struct client_file *restored = client_file_restore(next_client(), &opened);
+    const uint64_t began_ns = env_now_ns();
+    fake_recall_writer(restored->client, opened.ino);
+    const uint64_t waited_ns = env_now_ns() - began_ns;
+    CHECK(waited_ns >= 100 * NS_PER_MS && waited_ns < 500 * NS_PER_MS);
+}
+
 /* One process takes a call for its first try, and the next one for its second. */
 static void other_try_body(void)
 {
@@ -572,6 +585,7 @@ static void begun_write(void **state)
 static void latch(void **state)
 {
     run(latch_body);
+    run(inherited_part_body);
 }
 
 static void other_try(void **state)

@@ -5,7 +5,7 @@ client_lib = static_library('client', files(
   'op_fallocate.c', 'op_write.c', 'op_xattr.c', 'path.c', 'pins.c', 'posix.c', 'relaxed.c', 'release.c', 'shards.c', 'ship.c', 'slot.c', 'steps.c', 'turn.c',
 ), include_directories: inc, link_with: pack_lib)
 
-fake_server = static_library('fake_server_test', files('fake_server_test.c', 'step_test.c'),
+fake_server = static_library('fake_server_test', files('fake_server_test.c', 'recall_test.c', 'step_test.c'),
   include_directories: inc, dependencies: [scenes, cmocka])
 foreach name : ['client', 'client_behind', 'client_dirty', 'client_failure', 'client_held', 'client_inline', 'client_silent', 'kept']
   test(name.replace('_', '-'), executable(name + '_test', files(name + '_test.c'),

@@ -51,6 +51,20 @@ void client_append_ended(struct client *client, uint64_t ino)
     waitq_wake_all(&inode->held.wait);
 }
 
+void client_append_by(struct client_file *file, uint32_t appender)
+{
+    struct client_held *held = &file->inode->held;
+    if (held->appender != 0 && held->appender != appender)
+        client_append_ended(file->client, file->inode->ino);
+    held->appender = appender;
+}
+
+uint32_t client_appender(struct client *client, uint64_t ino)
+{
+    const struct client_inode *inode = client_inode_find(client, ino);
+    return inode ? inode->held.appender : 0;
+}
+
 int client_append(struct client_file *file, struct buf_slice data, bool more)
 {
     if (data.bytes > CLIENT_IO_MAX)

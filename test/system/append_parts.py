@@ -230,11 +230,18 @@ def replaced_log(tops, daemon):
     check(any(seconds(count) < 0.8 for count in range(5)), "a rename and another mount's lookup wait until a lease has ended")
 
 
+def write_and_leave(fd, data):
+    """The writer's thread is gone afterwards, so no visit goes by its descriptor."""
+    writer = threading.Thread(target=os.write, args=(fd, data))
+    writer.start()
+    writer.join()
+
+
 def crossed_logs(tops, daemons):
     """J5. Each of two mounts without handles appends to a file in the root, and opens the other one's."""
     fds = [open_shared_log(f"{top}/crossed{place}") for place, top in enumerate(tops)]
     for fd, top in zip(fds, tops):
-        os.write(fd, bytes(1000))
+        write_and_leave(fd, bytes(1000))
         os.stat(top)
     took = meeting(daemons, [lambda: open_shared_log(f"{tops[0]}/crossed1"), lambda: open_shared_log(f"{tops[1]}/crossed0")])
     check(took < 4, f"two opens wait for each other for {took:.1f} s")
@@ -256,13 +263,38 @@ def mount_without_handles(demo, name):
 
 @contextlib.contextmanager
 def detached_mount(demo):
-    """No visit gets to it (J3)."""
+    """Visits get to it only by a writer's descriptor."""
     with demo.second_mount(name="detached") as place:
         fd = os.open(place, os.O_RDONLY)
     try:
         yield f"/proc/self/fd/{fd}"
     finally:
         os.close(fd)
+
+
+def writable_part(demo, other, slow):
+    """The root is read-only, and a bind mount of a directory is not. /proc does not show the writer."""
+    part = f"{demo.base}/part"
+    with demo.confined_mount("rw", "guarded") as (top, _):
+        os.mkdir(part)
+        os.mkdir(f"{top}/part")
+        run("mount", "--bind", f"{top}/part", part)
+        try:
+            run("mount", "-o", "remount,bind,ro", top)
+            stalled([f"{part}/log", f"{other}/part/log"], slow, os.writev, 1, 2 << 20)
+        finally:
+            run("umount", "-l", part)
+
+
+def locked_root(top, other, slow):
+    """A mount without handles. A link has the lock of its root, and waits for the append."""
+    links = []
+
+    def link():
+        links.append(start(lambda: os.link(f"{top}/linked", f"{top}/linked2")))
+        wait_for(lambda: state(links[0]) == "D", 20, "the link's wait", step=0.001)
+    stalled([f"{top}/linked", f"{other}/linked"], slow, os.writev, 1, 2 << 20, before=link)
+    end(links[0], "the link")
 
 
 def test():
@@ -275,7 +307,7 @@ def test():
         plain = [stack.enter_context(mount_without_handles(demo, name)) for name in names]
         if plain:
             crossed_logs(plain, [daemon_of(demo, name) for name in names])
-        for top in [demo.mnt] + plain[:1]:
+        for top in [demo.mnt, stack.enter_context(detached_mount(demo))] + plain[:1]:
             paths = [f"{top}/log", f"{other}/log"]
             records(paths)
             busy_appender(paths)
@@ -287,9 +319,9 @@ def test():
             for when in "before", "after":
                 stalled([f"{demo.mnt}/log", f"{other}/log"], slow, os.writev, 1, 2 << 20, **{when: replace})
         killed_mount(demo, other, slow)
-        paths = [f"{stack.enter_context(detached_mount(demo))}/log", f"{other}/log"]
-        busy_appender(paths)
-        idle_appender(paths)
+        if plain:
+            locked_root(plain[0], other, slow)
+            writable_part(demo, other, slow)
 
 
 cluster.main(test)

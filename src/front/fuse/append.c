@@ -18,14 +18,16 @@
  *     all parts of an asynchronous write at once, and only some of them have to wait for /proc.
  * J2. Linux gives the lock to those who wait, in their order. So a busy program cannot keep the
  *     file from other mounts.
- * J3. If no visit is possible, only parts of more than half a request count as cut. A recall then
- *     waits until no such part has come for GAP_NS, or for UNVISITED_NS in all.
+ * J3. If no visit is possible, a recall waits until no part has come for GAP_NS, or for
+ *     UNVISITED_NS in all.
  * J4. A rename, a link or an unlink has the lock of its files, so their appends have ended. A visit
  *     would close a circle of waits. It would wait for that call. The call may wait for a directory
  *     of another mount. The program that has locked that directory may wait for the recall.
  * J5. A recall also gives its visit up if that waits for the lock of the root for long. It then
  *     waits as in J3. An open in the root may have that lock, and wait for another mount whose
  *     visit is stuck in the same way.
+ * J6. All parts of a call come from one thread. So an append by another thread ends the call, and
+ *     a visit may go by the descriptor of the last one.
  *
  * Limits. Another mount may write into a call that stands still for 5 s, or after J3 or J5. So it
  * may if the mount's process is replaced during a call whose file was not opened with O_APPEND.
@@ -63,8 +65,6 @@ static may_yield bool appends(const struct fuse_request *request, const struct c
 static bool may_be_cut(const struct fuse_front *front, const struct fuse_write_in *in,
                        bool is_direct)
 {
-    if (env_now_ns() < front->unvisited_ns) /* J3 */
-        return in->size > front->features.io_bytes / 2;
     return !is_direct || in->size >= front->features.io_bytes / PAGE_BYTES;
 }
 
@@ -76,6 +76,8 @@ enum fuse_append fuse_append_of(const struct fuse_request *request, struct clien
     fiber_mutex_lock(turn); /* J1 */
     const bool does = appends(request, file, in);
     fiber_mutex_unlock(turn);
+    if (does)
+        client_append_by(file, request->head.pid); /* J6 */
     return !does                              ? FUSE_NO_APPEND
            : may_be_cut(front, in, is_direct) ? FUSE_APPEND_MAY_GO_ON
                                               : FUSE_APPEND_ENDS;
@@ -86,12 +88,11 @@ void fuse_append_passed(const struct fuse_request *request, const struct client_
     client_append_ended(request->front->client, fuse_ino_at(request->front, place));
 }
 
-void fuse_append_await(struct fuse_front *front, uint64_t ino, bool has_path)
+void fuse_append_await(struct fuse_front *front, uint64_t ino)
 {
     const uint64_t end_ns = env_now_ns() + UNVISITED_NS;
-    if (!has_path)
-        front->unvisited_ns = end_ns; /* J3 */
     for (uint64_t part_ns; (part_ns = client_append_part_ns(front->client, ino)) != 0 &&
                            env_now_ns() < MIN(part_ns + GAP_NS, end_ns);)
         fiber_sleep(NS_PER_MS);
+    client_append_ended(front->client, ino);
 }

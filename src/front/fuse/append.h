@@ -24,7 +24,7 @@ may_yield enum fuse_append fuse_append_of(const struct fuse_request *request,
 /* The request's call has locked the file at this place, so its append has ended (J4). place: by the
  * kernel's node. */
 void fuse_append_passed(const struct fuse_request *request, const struct client_place *place);
-/* No visit gets to the file. Wait until its append has probably ended. has_path: J5; else J3. */
-may_yield void fuse_append_await(struct fuse_front *front, uint64_t ino, bool has_path);
+/* No visit gets to the file. Wait until its append has probably ended, and say that it has (J3). */
+may_yield void fuse_append_await(struct fuse_front *front, uint64_t ino);
 
 #endif

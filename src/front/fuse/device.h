@@ -20,6 +20,8 @@ struct fuse_errand {
     uint64_t handle;       /* a node that does not exist: its "." leads there */
     const char *name;      /* so does this name in the root of the mount; NULL: no name does */
     const char *attribute; /* to be removed; NULL: a lookup is all */
+    uint64_t shown_ino;    /* the file's number, as programs see it */
+    uint32_t writer;       /* a thread that may have the file open for writing; 0: none */
     bool peeks;            /* at the size that the kernel has, without a question to us */
     bool sets;             /* FUSE_VISIT_TIME_S as the time of access */
 };

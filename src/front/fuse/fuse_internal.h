@@ -103,7 +103,6 @@ struct fuse_front {
     struct fuse_latch latches[FUSE_WAITED]; /* by inode */
     struct list latch_waiters;
     struct fiber_mutex append_turns[FUSE_WAITED]; /* by inode */
-    uint64_t unvisited_ns;                        /* J3 in append.c */
     struct fuse_waits *waits;                     /* in the kept memory */
     struct list patients;                         /* W6 in patience.c: the oldest one first */
     struct fuse_waited outage;                    /* W6, too */
@@ -272,8 +271,10 @@ void fuse_machine_look(struct fuse_machine *ret_machine);
 uint32_t fuse_device_number(const char *mountpoint);
 /* Is the descriptor one of that device? No file system is asked. */
 bool fuse_lies_on(int fd, uint32_t device);
-/* Call fn with each path at which all of that device is mounted, until it returns true. Blocks. */
-void fuse_each_place(uint32_t device, bool (*fn)(void *context, const char *place), void *context);
+/* Call fn with each path at which that device is mounted, until it returns true. Blocks. */
+enum fuse_places { FUSE_ROOT_PLACES, FUSE_ALL_PLACES /* also bind mounts of a part */ };
+void fuse_each_place(uint32_t device, enum fuse_places places,
+                     bool (*fn)(void *context, const char *place), void *context);
 /* Let the kernel read ahead as much as one request carries. 0 or -errno (not root). */
 must_check int fuse_readahead_set(uint32_t device);
 /* The next message of one byte on a socket, and the device's descriptor that came with it, or -EIO:

@@ -62,18 +62,18 @@ void fuse_latch_passed(const struct fuse_request *request, uint64_t ino)
 static may_yield void visit_until_unlatched(struct fuse_front *front, uint64_t ino)
 {
     const uint64_t end_ns = env_now_ns() + ENDED_NS;
-    struct fuse_visit *visit;
+    const struct fuse_latch *row = row_of(front, ino);
     int result = -ERR_TIMED_OUT;
     while (result == -ERR_TIMED_OUT && env_now_ns() < end_ns) {
         if (!client_is_latched(front->client, ino))
             return;
-        result = fuse_visit_lock(front, ino, env_now_ns() + LOOK_NS, &visit);
+        const uint32_t writer = row->ino == ino ? row->thread : 0;
+        result = fuse_visit_pass(front, ino, writer, env_now_ns() + LOOK_NS);
     }
     if (result == -EOPNOTSUPP)
         fiber_sleep(LOOK_NS);
-    unlatch(front, ino);
-    if (result == 0)
-        fuse_visit_unlock(visit);
+    if (result < 0)
+        unlatch(front, ino);
 }
 
 void fuse_latch_await(const struct fuse_request *request)
@@ -90,21 +90,18 @@ void fuse_latch_await(const struct fuse_request *request)
 static may_yield void visit_until_appended(struct fuse_front *front, uint64_t ino)
 {
     const uint64_t root_ns = env_now_ns() + ROOT_NS;
-    struct fuse_visit *visit;
     int result = -ERR_TIMED_OUT;
     while (result == -ERR_TIMED_OUT) {
         if (client_append_part_ns(front->client, ino) == 0)
             return;
-        result = fuse_visit_lock(front, ino, env_now_ns() + LOOK_NS, &visit);
+        result = fuse_visit_pass(front, ino, client_appender(front->client, ino),
+                                 env_now_ns() + LOOK_NS);
         if (result == -ERR_TIMED_OUT && env_now_ns() >= root_ns &&
             fuse_visit_needs_root(front, ino, env_now_ns() + ROOT_NS))
             break;
     }
     if (result < 0)
-        fuse_append_await(front, ino, result == -ERR_TIMED_OUT);
-    client_append_ended(front->client, ino);
-    if (result == 0)
-        fuse_visit_unlock(visit);
+        fuse_append_await(front, ino);
 }
 
 /* A recall waits for the latch of this inode, or for the end of an append. */

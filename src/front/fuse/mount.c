@@ -212,10 +212,10 @@ int fuse_mount(const struct fuse_options *options, int *ret_fd)
     return result;
 }
 
-/* A bind mount of a directory is not. */
-static bool is_whole_claudefs(const struct mount_row *row)
+static bool is_claudefs(const struct mount_row *row, enum fuse_places places)
 {
-    return strcmp(row->type, "fuse.claudefs") == 0 && strcmp(row->root, "/") == 0;
+    return strcmp(row->type, "fuse.claudefs") == 0 &&
+           (places == FUSE_ALL_PLACES || strcmp(row->root, "/") == 0);
 }
 
 uint32_t fuse_device_number(const char *mountpoint)
@@ -225,21 +225,22 @@ uint32_t fuse_device_number(const char *mountpoint)
     uint32_t device = 0;
     mount_table_open(&table);
     while (mount_table_next(&table, &row)) {
-        if (is_whole_claudefs(&row) && strcmp(row.place, mountpoint) == 0)
+        if (is_claudefs(&row, FUSE_ROOT_PLACES) && strcmp(row.place, mountpoint) == 0)
             device = row.minor; /* the last one lies on top */
     }
     mount_table_close(&table);
     return device;
 }
 
-void fuse_each_place(uint32_t device, bool (*fn)(void *context, const char *place), void *context)
+void fuse_each_place(uint32_t device, enum fuse_places places,
+                     bool (*fn)(void *context, const char *place), void *context)
 {
     struct mount_table table;
     struct mount_row row;
     bool done = false;
     mount_table_open(&table);
     while (!done && mount_table_next(&table, &row))
-        done = is_whole_claudefs(&row) && row.minor == device && fn(context, row.place);
+        done = is_claudefs(&row, places) && row.minor == device && fn(context, row.place);
     mount_table_close(&table);
 }
 
@@ -316,7 +317,7 @@ static bool note_place(void *context, const char *place)
 int fuse_device_open(uint32_t device, const char *mountpoint, char ret_place[PATH_MAX])
 {
     ret_place[0] = '\0';
-    fuse_each_place(device, note_place, &(struct search){mountpoint, ret_place});
+    fuse_each_place(device, FUSE_ROOT_PLACES, note_place, &(struct search){mountpoint, ret_place});
     if (ret_place[0] == '\0')
         return -EINVAL;
     const int fd = open(ret_place, O_PATH | O_NOFOLLOW | O_CLOEXEC);

@@ -8,7 +8,7 @@
  * Way. The daemon starts a *notifier* and sends it these messages. The notifier writes them to the
  * device, each by a thread of the kernel, and says how that ended. If the daemon dies, the notifier
  * ends when the next daemon has answered what the kernel waits for. The notifier also makes the
- * system calls of visits (visit.c), which wait for the daemon in the same way.
+ * system calls of visits (visitor.c), which wait for the daemon in the same way.
  *
  * A store sets the file's size first, and then waits for its page. The daemon has to know when the
  * size is there (sizes.c). So a thread of our own writes a store, and we say when it is asleep.
@@ -23,14 +23,11 @@
 
 #include <fcntl.h>
 #include <limits.h>
-#include <sched.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
-#include <sys/stat.h>
-#include <sys/xattr.h>
 #include <unistd.h>
 
 #include "base/assert.h"
@@ -39,6 +36,7 @@
 #include "env/blocking.h"
 #include "env/linux.h"
 #include "front/fuse/aside.h"
+#include "front/fuse/visitor.h"
 
 enum {
     MESSAGE_BYTES = FUSE_STORE_BYTES + 64, /* or a name; and some numbers */
@@ -54,12 +52,9 @@ enum deed {
     DEEDS
 };
 
-/* struct fuse_errand. An empty text stands for NULL. */
+/* The texts travel beside the errand. An empty one stands for NULL. */
 struct errand {
-    uint64_t node;
-    uint64_t handle;
-    bool peeks;
-    bool sets;
+    struct fuse_errand errand;
     char name[NAME_MAX + 1];
     char attribute[NAME_MAX + 1];
 };
@@ -87,101 +82,18 @@ struct job {
     struct message message;
 };
 
-struct visitor {
-    struct errand errand;
-    uint32_t device_number;
-    int64_t size; /* negative: it has not peeked */
-};
-
-/* Closes the descriptor. Returns true. */
-static bool leave(struct visitor *visitor, int fd)
-{
-    struct statx status;
-    if (visitor->errand.peeks &&
-        statx(fd, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, STATX_SIZE, &status) == 0)
-        visitor->size = (int64_t)status.stx_size;
-    close(fd);
-    return true;
-}
-
-/* True: the mount is there. We refuse the attribute with EOPNOTSUPP. */
-static bool visit_name(struct visitor *visitor, const char *place)
-{
-    const struct errand *errand = &visitor->errand;
-    char path[PATH_MAX];
-    snprintf(path, sizeof path, "%s/%s", place, errand->name);
-    if (*errand->attribute)
-        return lremovexattr(path, errand->attribute) == 0 || errno == EOPNOTSUPP;
-    const int fd = open(path, O_PATH | O_NOFOLLOW | O_CLOEXEC);
-    return fd >= 0 && leave(visitor, fd);
-}
-
-/* As open(2). The thread is in the root of the mount. */
-static int open_node(uint64_t node)
-{
-    enum { FILEID_INO64_GEN = 0x81 }; /* fuse_encode_fh of Linux */
-    alignas(struct file_handle) uint8_t room[sizeof(struct file_handle) + 3 * sizeof(uint32_t)];
-    const uint32_t words[3] = {(uint32_t)(node >> 32), (uint32_t)node, 0};
-    const struct file_handle head = {.handle_bytes = sizeof words, .handle_type = FILEID_INO64_GEN};
-    memcpy(room, &head, sizeof head);
-    memcpy(room + sizeof head, words, sizeof words);
-    return open_by_handle_at(AT_FDCWD, (void *)room, O_PATH | O_CLOEXEC);
-}
-
-/* False: we lack the right, or /proc. */
-static bool visit_node(struct visitor *visitor)
-{
-    const struct errand *errand = &visitor->errand;
-    const bool opens = *errand->attribute || errand->peeks || errand->sets;
-    char path[64];
-    const int fd = open_node(opens ? errand->node : errand->handle);
-    if (fd < 0)
-        return errno == ESTALE && !opens;
-    if (errand->sets) {
-        const struct timespec times[2] = {{.tv_sec = FUSE_VISIT_TIME_S}, {.tv_nsec = UTIME_OMIT}};
-        (void)utimensat(fd, "", times, AT_EMPTY_PATH); /* the daemon sees whether it arrives */
-    }
-    snprintf(path, sizeof path, "/proc/thread-self/fd/%d", fd); /* the call takes no O_PATH */
-    const bool done =
-        !*errand->attribute || removexattr(path, errand->attribute) == 0 || errno == EOPNOTSUPP;
-    return leave(visitor, fd) && done;
-}
-
-/* Make the root of the mount the working directory of this thread alone. A handle takes no
- * descriptor with O_PATH, and any other open would cost requests and show in inotify. Another file
- * system must not get a handle: it might take the node for an address. */
-static bool enter_root(const char *place, uint32_t device_number)
-{
-    const int fd = open(place, O_PATH | O_DIRECTORY | O_CLOEXEC);
-    if (fd < 0)
-        return false;
-    const bool is_in = fuse_lies_on(fd, device_number) && unshare(CLONE_FS) == 0 && fchdir(fd) == 0;
-    close(fd);
-    return is_in;
-}
-
-/* True: the mount is there. */
-static bool visit_at(void *context, const char *place)
-{
-    struct visitor *visitor = context;
-    const bool is_in = enter_root(place, visitor->device_number);
-    const bool done = is_in && visit_node(visitor);
-    if (is_in && chdir("/") < 0)
-        _exit(1); /* the mount would stay busy for ever */
-    return done || (*visitor->errand.name ? visit_name(visitor, place) : is_in);
-}
-
 static int64_t do_visit(void *arg)
 {
     const struct job *job = arg;
-    struct visitor visitor = {.device_number = job->message.device_number, .size = -1};
+    struct errand sent;
     /* No signal ends a wait for the inode's lock. If this thread had the device then, a mount whose
      * processes are all dead would live on, and who has the lock would wait for it for ever. */
     (void)close_range((unsigned)job->device, (unsigned)job->device, CLOSE_RANGE_UNSHARE);
-    memcpy(&visitor.errand, job->message.data, sizeof visitor.errand);
-    if (!visit_at(&visitor, job->mountpoint)) /* it was moved or covered */
-        fuse_each_place(visitor.device_number, visit_at, &visitor);
-    return visitor.size + 1; /* -1 would mean an error */
+    memcpy(&sent, job->message.data, sizeof sent);
+    sent.errand.name = *sent.name ? sent.name : NULL;
+    sent.errand.attribute = *sent.attribute ? sent.attribute : NULL;
+    /* -1 would mean an error */
+    return fuse_visitor_run(&sent.errand, job->mountpoint, job->message.device_number) + 1;
 }
 
 static may_yield void send_result(const struct job *job, int64_t result)
@@ -410,10 +322,7 @@ int64_t fuse_notifier_store(struct fuse_notifier *notifier, const struct iovec *
 
 int64_t fuse_notifier_visit(struct fuse_notifier *notifier, const struct fuse_errand *errand)
 {
-    struct errand sent = {.node = errand->node,
-                          .handle = errand->handle,
-                          .peeks = errand->peeks,
-                          .sets = errand->sets};
+    struct errand sent = {.errand = *errand};
     snprintf(sent.name, sizeof sent.name, "%s", errand->name ? errand->name : "");
     snprintf(sent.attribute, sizeof sent.attribute, "%s",
              errand->attribute ? errand->attribute : "");

@@ -13,7 +13,7 @@
  *
  * Invariants.
  * R1. A question is answered when the kernel has rights that are not older than the question.
- * R2. The notifier's own question about the root does not wait. Each visit begins there.
+ * R2. The notifier's own question does not wait. Each visit begins in a directory.
  * R3. Notifications leave the kernel time to take new rights. Mounts without visits have only that.
  *
  * Limits. Without visits, one check may go by the old rights. So may one of an inode that has no

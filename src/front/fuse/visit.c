@@ -21,13 +21,17 @@
  * To bring attributes that Linux cannot drop, it sets a time of access that we ignore (sure.c).
  * A watch of inotify gets IN_ACCESS for that. Such a visit goes only by a handle.
  *
+ * To learn that a call has ended, it takes the lock and is refused at once (latch.c). Such a visit
+ * *passes*. It may go by the descriptor of the caller, so no request works under its lock.
+ *
  * Handles need CAP_DAC_READ_SEARCH. Without it, the notifier finds a file by a secret name in the
  * root of the mount. It cannot find a directory so: the kernel would move it to that name.
  *
  * Invariants.
  * V1. A secret name means something only while a visit of its inode is under way. No listing has
  *     it, and the kernel may not keep it.
- * V2. An inode has at most one visit that waits for the lock, however many requests want it.
+ * V2. An inode has at most one visit that waits for the lock, however many requests want it, and
+ *     one that waits to pass.
  * V3. A request that waits for a visit does not count among those that are served. A daemon that
  *     ends reads the visit's own requests no more, so it must not wait for that one.
  * V4. The call has ended before the program has its answer. It would keep the mount busy.
@@ -37,9 +41,9 @@
  *
  * Crash. The next daemon has another secret, so it refuses both requests, and the lock is free.
  *
- * Limits. The notifier goes by a path. It does not get to the file if all mounts of the root are
- * covered or detached, or if its user may not search the root. */
+ * Not here. The ways to an inode, and when there is none (visitor.c). */
 #include "front/fuse/visit.h"
+#include "front/fuse/latch.h"
 #include "front/fuse/root.h"
 #include "front/fuse/tail.h"
 
@@ -63,15 +67,17 @@ struct fuse_visit {
     uint64_t handle; /* the node that does not exist */
     uint32_t number; /* in its name (V5) */
     uint32_t refs;
-    uint32_t users; /* requests that want the lock, or use it */
-    bool locks;     /* else it only looks the file up */
-    bool may_cut;   /* the look may bring a smaller size */
-    bool is_near;   /* it needs the lock of the root no more */
-    bool arrived;   /* its last request has come */
-    bool withheld;  /* the look came, but the size was one that it may not bring */
+    uint32_t users;  /* requests that want the lock, or use it */
+    uint32_t writer; /* the thread whose call it is to pass; 0: not known */
+    bool passes;
+    bool locks;    /* else it only looks the file up */
+    bool may_cut;  /* the look may bring a smaller size */
+    bool is_near;  /* it needs the lock of the root no more */
+    bool arrived;  /* its last request has come */
+    bool withheld; /* the look came, but the size was one that it may not bring */
     bool ended;
     bool peeks;
-    bool by_handle;                 /* only */
+    bool is_nameless;
     uint64_t set;                   /* the node that is to get a SETATTR; or 0 */
     const struct client_file *file; /* of a READ, while that waits for the visit (short_read.c) */
     uint64_t end;                   /* the greatest size that it may bring */
@@ -103,8 +109,10 @@ static may_yield void call_fiber(void *arg)
                 : visit->dir ? visit->dir
                              : visit->ino,
         .handle = visit->handle,
-        .name = visit->dir || visit->by_handle ? NULL : name_of(visit),
+        .name = visit->dir || visit->is_nameless ? NULL : name_of(visit),
         .attribute = visit->locks ? visit->attribute : NULL,
+        .shown_ino = fuse_shown_ino(visit->front, visit->ino),
+        .writer = visit->writer,
         .peeks = visit->peeks,
         .sets = visit->set != 0,
     };
@@ -178,29 +186,31 @@ static may_yield void await(struct fuse_visit *visit, const bool *done, uint64_t
 }
 
 /* V2 */
-static struct fuse_visit *waiter_of(struct fuse_front *front, uint64_t ino)
+static struct fuse_visit *waiter_of(struct fuse_front *front, uint64_t ino, bool passes)
 {
     struct fuse_visit *visit;
     list_for_each (visit, &front->visits, link) {
-        if (visit->ino == ino && visit->locks && !visit->arrived)
+        if (visit->ino == ino && visit->locks && visit->passes == passes && !visit->arrived)
             return visit;
     }
     return NULL;
 }
 
-static struct fuse_visit *join(struct fuse_front *front, uint64_t ino)
+static struct fuse_visit *join(struct fuse_front *front, uint64_t ino, bool passes)
 {
-    struct fuse_visit *visit = waiter_of(front, ino);
-    if (!visit)
-        return visit_new(front, ino, true);
-    visit->refs++;
+    struct fuse_visit *visit = waiter_of(front, ino, passes);
+    if (visit)
+        visit->refs++;
+    else
+        visit = visit_new(front, ino, true);
+    visit->passes = passes;
     return visit;
 }
 
 int fuse_visit_lock(struct fuse_front *front, uint64_t ino, uint64_t deadline_ns,
                     struct fuse_visit **ret_visit)
 {
-    struct fuse_visit *visit = join(front, ino);
+    struct fuse_visit *visit = join(front, ino, false);
     visit->users++;
     await(visit, &visit->arrived, deadline_ns);
     if (visit->arrived) {
@@ -209,6 +219,18 @@ int fuse_visit_lock(struct fuse_front *front, uint64_t ino, uint64_t deadline_ns
     }
     const int result = visit->ended ? -EOPNOTSUPP : -ERR_TIMED_OUT;
     visit->users--;
+    put(visit);
+    return result;
+}
+
+int fuse_visit_pass(struct fuse_front *front, uint64_t ino, uint32_t writer, uint64_t deadline_ns)
+{
+    struct fuse_visit *visit = join(front, ino, true);
+    visit->writer = writer;
+    await(visit, &visit->arrived, deadline_ns);
+    const int result = visit->arrived ? 0 : visit->ended ? -EOPNOTSUPP : -ERR_TIMED_OUT;
+    if (result == 0)
+        await(visit, &visit->ended, env_now_ns() + RETURN_NS); /* V4 */
     put(visit);
     return result;
 }
@@ -274,24 +296,33 @@ int fuse_visit_look(struct fuse_front *front, uint64_t ino, bool may_cut, uint64
 }
 
 /* It is numbered like a visit that locks, so that it takes the name of no other one (V5). */
-int fuse_visit_handle(struct fuse_front *front, uint64_t ino, uint64_t deadline_ns)
+static struct fuse_visit *nameless_new(struct fuse_front *front, uint64_t ino)
 {
     struct fuse_visit *visit = visit_new(front, ino, true);
     visit->locks = false;
-    visit->by_handle = true;
-    return await_look(visit, deadline_ns);
+    visit->is_nameless = true;
+    return visit;
 }
 
-/* A visit by a handle makes no request before it has the lock. So a look tells if handles work. */
+int fuse_visit_handle(struct fuse_front *front, uint64_t ino, uint64_t deadline_ns)
+{
+    return await_look(nameless_new(front, ino), deadline_ns);
+}
+
+/* Only a visit by a name makes a request before it has the lock. So a peek tries the other ways. */
 bool fuse_visit_needs_root(struct fuse_front *front, uint64_t ino, uint64_t deadline_ns)
 {
-    struct fuse_visit *visit = waiter_of(front, ino);
+    struct fuse_visit *visit = waiter_of(front, ino, true);
     if (!visit || visit->is_near)
         return false;
+    struct fuse_visit *peek = nameless_new(front, ino);
+    peek->peeks = true;
+    peek->writer = visit->writer;
     visit->refs++;
-    const int result = fuse_visit_handle(front, ino, deadline_ns);
-    visit->is_near |= result == 0 || result == -EAGAIN;
-    const bool needs = result == -EOPNOTSUPP && !visit->is_near && !visit->arrived;
+    await(peek, &peek->ended, deadline_ns);
+    visit->is_near |= peek->ended && peek->size >= 0;
+    const bool needs = peek->ended && !visit->is_near && !visit->arrived;
+    put(peek);
     put(visit);
     return needs;
 }
@@ -328,7 +359,7 @@ void fuse_visit_set(struct fuse_front *front, uint64_t node)
 {
     struct fuse_visit *visit = visit_new(front, 0, false);
     visit->set = node;
-    visit->by_handle = true;
+    visit->is_nameless = true;
     visit->arrived = true; /* no request is its own */
     put(visit);
 }
@@ -422,8 +453,7 @@ void fuse_visit_await(struct fuse_front *front, uint64_t ino)
 bool fuse_visit_enters(const struct fuse_request *request)
 {
     const struct fuse_device *device = request->device;
-    return request->node == client_root(request->front->client) &&
-           !list_empty(&request->front->visits) && device->is_visitor &&
+    return !list_empty(&request->front->visits) && device->is_visitor &&
            device->is_visitor(request);
 }
 
@@ -516,6 +546,7 @@ int fuse_visit_stay(struct fuse_request *request, struct fuse_visit *visit)
     visit->refs++;
     visit->arrived = true;
     waitq_wake_all(&visit->changed);
+    fuse_latch_passed(request, visit->ino);
     while (visit->users > 0)
         (void)waitq_wait(&visit->changed, 0); /* they have their own patience */
     put(visit);

@@ -17,8 +17,12 @@ struct fuse_visit;
  * -EOPNOTSUPP: the notifier does not get to the file. */
 may_yield must_check int fuse_visit_lock(struct fuse_front *front, uint64_t ino,
                                          uint64_t deadline_ns, struct fuse_visit **ret_visit);
-/* After -ERR_TIMED_OUT: has that visit yet to find the file by its name in the root (V5)? False
- * also if that is not known at the deadline. */
+/* Have the notifier take that lock and give it back. That is told to fuse_latch_passed. writer: a
+ * thread that may have the file open for writing, or 0. Errors as above. */
+may_yield must_check int fuse_visit_pass(struct fuse_front *front, uint64_t ino, uint32_t writer,
+                                         uint64_t deadline_ns);
+/* After its -ERR_TIMED_OUT: may that visit still have to find the file by its name in the root
+ * (V5)? False also if that is not known at the deadline. */
 may_yield bool fuse_visit_needs_root(struct fuse_front *front, uint64_t ino, uint64_t deadline_ns);
 /* The visit that has the lock now, for one more user. NULL: none has. */
 struct fuse_visit *fuse_visit_share(struct fuse_front *front, uint64_t ino);
@@ -54,7 +58,7 @@ may_yield void fuse_visit_await_shortened(struct fuse_front *front, uint64_t ino
 /* Wait for the end of a visit of the inode, if one is under way; for a second at most. */
 may_yield void fuse_visit_await(struct fuse_front *front, uint64_t ino);
 
-/* Is this a request of the notifier, which enters the root at the start of a visit? */
+/* Is this a request of the notifier, which enters a directory at the start of a visit? */
 bool fuse_visit_enters(const struct fuse_request *request);
 /* Is this LOOKUP or REMOVEXATTR one of a visit? NULL: no. The result is good until the next yield.
  */
