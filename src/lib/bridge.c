@@ -314,8 +314,10 @@ static may_yield void bell_fiber(void *arg)
 static may_yield int end_session(struct cfs *fs)
 {
     struct htable_node *node;
-    for (node = htable_walk(&fs->files, NULL); node; node = htable_walk(&fs->files, node))
+    for (node = htable_walk(&fs->files, NULL); node; node = htable_walk(&fs->files, node)) {
         lib_locks_interrupt(container_of(node, struct lib_file, node));
+        lib_turns_interrupt(container_of(node, struct lib_file, node));
+    }
     while (fs->running > 0) /* B4 */
         (void)waitq_wait(&fs->changed, 0);
     int result = lib_files_close(fs);
@@ -334,6 +336,7 @@ static may_yield int main_fiber(void *context)
     struct start *start = context;
     struct cfs *fs = start->fs;
     htable_init(&fs->files);
+    htable_init(&fs->ends);
     waitq_init(&fs->changed);
     fs->running = fs->ring_fibers = 0;
     fs->ending = false;

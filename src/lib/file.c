@@ -84,7 +84,7 @@ int64_t lib_serve_open(struct cfs *fs, struct lib_call *call)
     *file = (struct lib_file){.flags = flags, .is_dir = S_ISDIR(attr.mode), .file = opened};
     waitq_init(&file->unused);
     list_init(&file->lock_waits);
-    fiber_mutex_init(&file->position_lock);
+    lib_turns_open(fs, file);
     do
         file->fd = FD_FIRST + (int)(atomic_fetch_add(&opens, 1) % (INT_MAX - FD_FIRST));
     while (find(fs, file->fd));
@@ -104,8 +104,10 @@ static may_yield int file_close(struct cfs *fs, struct lib_file *file)
     htable_remove(&fs->files, &file->node);
     lib_pass_end(fs, file);
     lib_locks_interrupt(file);
+    lib_turns_interrupt(file);
     while (file->users > 0)
         (void)waitq_wait(&file->unused, 0);
+    lib_turns_close(fs, file);
     lib_locks_end(file);
     const int lost = client_file_error(file->file);
     const uint64_t ino = client_file_ino(file->file);
@@ -183,11 +185,12 @@ static may_yield int64_t serve_lseek(struct cfs *fs, struct lib_call *call)
     int64_t result = lib_file_get(fs, call->fd, LIB_ANY, &file);
     if (result < 0)
         return result;
-    fiber_mutex_lock(&file->position_lock);
+    struct lib_turns turns;
+    lib_turns_take(&turns, file, call, LIB_TURN_POSITION);
     result = seek(fs, file, call->offset, (int)call->mode);
     if (result >= 0)
         file->position = (uint64_t)result;
-    fiber_mutex_unlock(&file->position_lock);
+    lib_turns_give(&turns, file, call, result);
     lib_file_put(file);
     return result;
 }

@@ -67,10 +67,11 @@ int64_t lib_serve_read(struct cfs *fs, struct lib_call *call)
     if (result < 0)
         return result;
     if (call->offset == LIB_AT_POSITION) {
-        fiber_mutex_lock(&file->position_lock);
+        struct lib_turns turns;
+        lib_turns_take(&turns, file, call, LIB_TURN_POSITION);
         result = read_at(file, file->position, call);
         file->position += (uint64_t)MAX(result, 0);
-        fiber_mutex_unlock(&file->position_lock);
+        lib_turns_give(&turns, file, call, result);
     } else {
         result = read_at(file, (uint64_t)call->offset, call);
         if (result >= 0)
@@ -128,16 +129,15 @@ static may_yield int write_at(struct lib_file *file, const struct lib_call *call
 {
     const bool moves = call->offset == LIB_AT_POSITION, appends = file->flags & O_APPEND;
     struct wire_attr attr;
-    if (moves)
-        fiber_mutex_lock(&file->position_lock);
+    struct lib_turns turns;
+    lib_turns_take(&turns, file, call, LIB_TURN_END | (moves ? LIB_TURN_POSITION : 0));
     const uint64_t offset = moves ? file->position : (uint64_t)call->offset;
     int result = appends ? client_append(file->file, data, call->flags & LIB_MORE)
                          : client_write(file->file, offset, data);
     client_file_attr(file->file, &attr);
     if (moves && result == 0)
         file->position = appends ? attr.size : offset + data.bytes;
-    if (moves)
-        fiber_mutex_unlock(&file->position_lock);
+    lib_turns_give(&turns, file, call, result < 0 ? result : (int64_t)data.bytes);
     return result;
 }
 
@@ -251,6 +251,7 @@ static int64_t transfer(struct cfs *fs, int fd, const struct iovec *parts, int c
         struct lib_call call = {.fd = fd,
                                 .offset = offset ? *offset + done : LIB_AT_POSITION,
                                 .bytes = (uint64_t)bytes,
+                                .whole = &visit,
                                 .flags = done + bytes < total ? LIB_MORE : 0};
         result = do_part(fs, &call, &cursor);
         done += MAX(result, 0l);

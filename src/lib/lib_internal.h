@@ -13,6 +13,7 @@
 
 #include "base/htable.h"
 #include "client/client_posix.h"
+#include "lib/turn.h"
 
 enum { LIB_WHY_BYTES = 1024, LIB_PATH_BYTES = 4096 };
 
@@ -53,6 +54,7 @@ struct cfs {
     bool umask_set; /* by cfs_umask: the child of a fork keeps it */
     uint32_t own_groups[META_GROUPS_MAX];
     struct htable files;
+    struct htable ends;   /* of those that append (turn.c) */
     struct list active;   /* calls that are being served */
     struct list backlog;  /* calls of rings that have no fiber yet */
     uint32_t running;     /* calls in both lists, or about to be */
@@ -101,6 +103,7 @@ struct lib_call {
     int64_t offset;
     int64_t offset2;
     uint64_t bytes;
+    const void *whole; /* the same for all parts of a read or write; or NULL */
     const void *in;
     void *out;
     struct lib_buffer *buffer; /* NULL, or a read may go straight to `out`, which lies in it */
@@ -181,7 +184,9 @@ struct lib_file {
     uint32_t users; /* calls */
     struct waitq unused;
     struct list lock_waits;
-    struct fiber_mutex position_lock;
+    bool is_ending;       /* it gets no further calls */
+    struct lib_end *end;  /* with O_APPEND; else NULL */
+    struct lib_turn turn; /* at the position */
     uint64_t position;
 };
 
@@ -207,7 +212,7 @@ may_yield void lib_locks_end(struct lib_file *file);
 
 #define LIB_AT_POSITION INT64_MIN /* an offset: that of the descriptor */
 enum lib_io_flags {
-    LIB_MORE = 1, /* another part of the same write follows */
+    LIB_MORE = 1, /* another part of the same call follows */
     LIB_LENT = 2, /* out is the program's memory, and not a copy from malloc */
 };
 

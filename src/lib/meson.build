@@ -1,7 +1,7 @@
 configure_file(output: 'version.h', configuration: {'CLAUDEFS_VERSION': '"@0@"'.format(meson.project_version())})
 # nodelete: the handlers of fork and exit, and threads, outlive a dlclose.
 libclaudefs = shared_library('claudefs', files(
-  'attr.c', 'bridge.c', 'connect.c', 'file.c', 'gpu.c', 'io.c', 'lanes.c', 'lock.c', 'name.c', 'ring.c',
+  'attr.c', 'bridge.c', 'connect.c', 'file.c', 'gpu.c', 'io.c', 'lanes.c', 'lock.c', 'name.c', 'ring.c', 'turn.c',
 ), version: meson.project_version(), soversion: '0', install: true,
   include_directories: inc, implicit_include_directories: false,
   link_with: [session_lib, client_lib, map_lib, net_lib, env_lib, format_lib, base_lib],

@@ -91,14 +91,15 @@ static may_yield int64_t serve_readdir(struct cfs *fs, struct lib_call *call)
     struct listing *listing = mem_alloc(sizeof *listing);
     listing->fs = fs;
     listing->out = call->out;
-    fiber_mutex_lock(&file->position_lock);
+    struct lib_turns turns;
+    lib_turns_take(&turns, file, call, LIB_TURN_POSITION);
     client_file_attr(file->file, &attr);
     result = file->is_dir ? client_may(fs->client, &fs->cred, &attr, &may) : -ENOTDIR;
     listing->searches = may & X_OK;
     while (result == 0 && !end)
         result = list_page(listing, client_file_ino(file->file), (uint32_t)call->bytes,
                            &file->position, &end);
-    fiber_mutex_unlock(&file->position_lock);
+    lib_turns_give(&turns, file, call, result);
     mem_free(listing);
     lib_file_put(file);
     return result;

@@ -70,7 +70,7 @@ int main(int argc, char **argv)
         {"guest", case_guest},       {"fork", case_fork},           {"exit", case_exit},
         {"lanes", case_lanes},       {"extremes", case_extremes},   {"privileges", case_privileges},
         {"search", case_search},     {"first", case_first},         {"ends", case_ends},
-        {"symlinks", case_symlinks},
+        {"symlinks", case_symlinks}, {"large", case_large},
     };
     char name[64];
     size_t index = 0;

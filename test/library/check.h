@@ -44,6 +44,7 @@ void case_extremes(void);
 void case_ring(void);
 void case_threads(void);
 void case_growth(void);
+void case_large(void);
 void case_lanes(void);
 void case_mapped(void);
 void case_locks(void);

@@ -105,6 +105,82 @@ void case_growth(void)
     }
 }
 
+/* ---- calls in parts -------------------------------------------------------------------------- */
+
+enum { CALLERS = 4, LARGE = 2 * CFS_IO_MAX + 1000 };
+
+struct caller {
+    pthread_t thread;
+    uint8_t *bytes;
+    size_t count;
+    int fd;
+    bool reads;
+    bool at_offset;
+    int64_t result;
+};
+
+static pthread_barrier_t start;
+
+static void *call_once(void *arg)
+{
+    struct caller *me = arg;
+    (void)pthread_barrier_wait(&start);
+    me->result = me->reads       ? cfs_read(fs, me->fd, me->bytes, me->count)
+                 : me->at_offset ? cfs_pwrite(fs, me->fd, me->bytes, me->count, 0)
+                                 : cfs_write(fs, me->fd, me->bytes, me->count);
+    return NULL;
+}
+
+static void call_together(struct caller callers[CALLERS])
+{
+    IS(pthread_barrier_init(&start, NULL, CALLERS), 0);
+    for (uint32_t i = 0; i < CALLERS; i++)
+        IS(pthread_create(&callers[i].thread, NULL, call_once, &callers[i]), 0);
+    for (uint32_t i = 0; i < CALLERS; i++)
+        IS(pthread_join(callers[i].thread, NULL), 0);
+    IS(pthread_barrier_destroy(&start), 0);
+}
+
+static bool is_whole(const uint8_t *bytes)
+{
+    return memcmp(bytes, bytes + 1, LARGE - 1) == 0;
+}
+
+/* Each thread writes one record. Two of them share a descriptor, and without O_APPEND all do. Then
+ * all read one record by the same descriptor. */
+static void write_records(const char *name, int appends)
+{
+    static uint8_t bytes[CALLERS][LARGE];
+    struct caller callers[CALLERS];
+    const int fd = OK(cfs_open(fs, name, O_RDWR | O_CREAT | appends, 0644));
+    for (uint32_t i = 0; i < CALLERS; i++) {
+        memset(bytes[i], (int)i + 1, LARGE);
+        callers[i] = (struct caller){.bytes = bytes[i], .count = LARGE, .fd = fd};
+        callers[i].at_offset = appends && i == 3;
+        if (appends && i >= 2)
+            callers[i].fd = OK(cfs_open(fs, name, O_WRONLY | O_APPEND, 0));
+    }
+    call_together(callers);
+    for (uint32_t i = 0; i < CALLERS; i++) {
+        IS(callers[i].result, LARGE);
+        IS(cfs_pread(fs, fd, bytes[i], LARGE, (int64_t)i * LARGE), LARGE);
+        TRUE(is_whole(bytes[i]));
+        callers[i].fd = fd;
+        callers[i].reads = true;
+    }
+    OK(cfs_lseek(fs, fd, 0, SEEK_SET));
+    call_together(callers);
+    for (uint32_t i = 0; i < CALLERS; i++)
+        TRUE(callers[i].result == LARGE && is_whole(bytes[i]));
+}
+
+/* lib/turn.c */
+void case_large(void)
+{
+    write_records("appended", O_APPEND);
+    write_records("written", 0);
+}
+
 /* The buffer is a mapping of the same file. Its fault recalls the library's lease (B3 in
  * lib/bridge.c). A reactor that took the fault would be fenced, and lose the first write. */
 void case_mapped(void)
@@ -313,6 +389,20 @@ static void queue_in_vain(struct cfs *hasty)
     OK(cfs_ring_free(ring));
 }
 
+/* T3 in lib/turn.c. One timeout after the other, these would take four of them. */
+static void append_in_vain(int fd, double timeout)
+{
+    struct caller callers[CALLERS];
+    uint8_t byte = 0;
+    for (uint32_t i = 0; i < CALLERS; i++)
+        callers[i] = (struct caller){.bytes = &byte, .count = 1, .fd = fd};
+    const double begin = seconds();
+    call_together(callers);
+    TRUE(seconds() - begin < 3 * timeout);
+    for (uint32_t i = 0; i < CALLERS; i++)
+        IS(callers[i].result, -EIO);
+}
+
 void case_failure(void)
 {
     static uint8_t wanted[BLOCK], got[BLOCK];
@@ -332,7 +422,8 @@ void case_failure(void)
         IS(memcmp(got, wanted, BLOCK), 0);
     }
     OK(cfs_disconnect(fs));
-    fs = NULL;
+    fs = connect_with((struct cfs_options){.io_timeout_ms = 1000});
+    const int log = OK(cfs_open(fs, "a", O_WRONLY | O_APPEND, 0));
 
     const struct cfs_options options = {
         .size = sizeof options, .io_timeout_ms = 300, .log = count_line, .log_context = &hasty};
@@ -343,4 +434,6 @@ void case_failure(void)
     TRUE(lines > 0);
     queue_in_vain(hasty);
     OK(cfs_disconnect(hasty));
+    append_in_vain(log, 1);
+    _exit(0); /* an orderly end would wait for servers */
 }

@@ -16,8 +16,8 @@ from cluster import BUILD, ROOT, check, run, say
 
 LIB = os.path.join(BUILD, "src", "lib")
 CHECK = os.path.join(BUILD, "test", "library", "library_check")
-CASES = ["arguments", "paths", "files", "attributes", "listing", "ring", "threads", "growth", "mapped", "locks", "users",
-         "guest", "fork", "exit", "lanes", "extremes", "privileges", "search", "symlinks", "first", "ends"]
+CASES = ["arguments", "paths", "files", "attributes", "listing", "ring", "threads", "growth", "large", "mapped", "locks",
+         "users", "guest", "fork", "exit", "lanes", "extremes", "privileges", "search", "symlinks", "first", "ends"]
 EPOLL_CASES = ["files", "ring", "guest", "fork"]
 ROOT_CASES = ["users", "privileges", "search", "symlinks"]
 
