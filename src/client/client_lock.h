@@ -38,6 +38,8 @@ may_yield void client_unlock(struct client_file *file, uint64_t owner);
 /* That close may be the last one of the file, or its mapping may end later. */
 void client_locks_may_end(const struct client_file *file);
 bool client_has_locks(const struct client_file *file, uint64_t owner);
+/* Is one of them exclusive? Also true if he has so many that only servers know. */
+bool client_may_exclude(const struct client_file *file, uint64_t owner);
 /* Have locks been lost that were made by this file? Then it must not be read or written. */
 bool client_lock_lost(const struct client_file *file);
 

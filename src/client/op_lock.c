@@ -406,6 +406,16 @@ bool client_has_locks(const struct client_file *file, uint64_t owner)
     return locker_find(file->client, file->inode->ino, owner, false) != NULL;
 }
 
+bool client_may_exclude(const struct client_file *file, uint64_t owner)
+{
+    const struct range_lock all = {0, RANGE_LAST_MAX, RANGE_SHARED, 0};
+    const struct client_locker *locker = locker_find(file->client, file->inode->ino, owner, false);
+    if (!locker)
+        return false;
+    const struct locker_ranges held = locker_held(locker);
+    return locker_told(locker) != 0 || range_locks_against(held.list, held.count, &all);
+}
+
 void client_owner_closed(struct client *client, uint64_t ino, uint64_t owner)
 {
     const struct client_locker *locker = locker_find(client, ino, owner, false);

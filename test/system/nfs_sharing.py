@@ -103,6 +103,18 @@ def readers(lab):
     expect(third.write(fh, 0, program))
     expect(host.lock(fh, 0, 1, exclusive=False), "GRANTED")
     run("locked")
+    expect(host.lock(fh, 0, 1), "GRANTED")
+    same(cluster.outcome(lambda: subprocess.call([path + "/locked", os.devnull])), "ETXTBSY", "a program with an exclusive lock")
+    expect(host.unlock(fh, 0, 0), "GRANTED")
+
+    os.link(path + "/locked", path + "/shared")
+    expect(host.lock(fh, 0, 2), "GRANTED")
+    expect(host.lock(fh, 0, 1, exclusive=False), "GRANTED")
+    same(cluster.outcome(lambda: subprocess.call([path + "/shared", os.devnull])), "ETXTBSY", "a program with both kinds of locks")
+    expect(host.lock(fh, 1, 1, exclusive=False), "GRANTED")
+    run("shared")
+    expect(host.lock(fh, 0, 1), "GRANTED")
+    same(cluster.outcome(lambda: subprocess.call([path + "/shared", os.devnull])), "ETXTBSY", "a program that is locked again")
     expect(host.unlock(fh, 0, 0), "GRANTED")
     same(outcomes, dict.fromkeys(outcomes, 0), "programs that have readers")
 

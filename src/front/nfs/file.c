@@ -20,7 +20,7 @@
  *     it is there.
  * O5. A file for writing keeps mounts from running it, and the other way round (ETXTBSY). One that
  *     only waits for further calls is closed when a mount asks. Who only reads has no such file, or
- *     one that does not count any more.
+ *     one that does not count any more. Nor does a file count that only serves locks.
  *
  * Limits. Share reservations hold within this gateway. */
 #include "front/nfs/file.h"
@@ -183,7 +183,7 @@ bool files_close_idle(void *context, const struct client_closing *closing)
     files_drop(gateway, closing->ino);
     for_each_file(file, gateway, closing->ino)
     {
-        if (file->refs == 0)
+        if (file->refs == file->holds)
             nfs_file_end_writing(file);
     }
     return true;

@@ -13,7 +13,8 @@ enum { NFS_UNSTABLE = 0, NFS_FILE_SYNC = 2 };
 struct nfs_file {
     struct client_file *open; /* NULL while it is being opened */
     struct nfs_node node;
-    uint32_t uid; /* who has opened it */
+    uint32_t uid;   /* who has opened it */
+    uint32_t holds; /* references that only serve locks: no call writes by them */
     /* private: */
     struct htable_node by_ino;
     struct list idle;

@@ -20,6 +20,8 @@
  *     number of an old one. So he empties a marked hold before he uses it.
  * M6. A repeated call waits for the first one, and gets its answer. So it undoes no later call. The
  *     answer to a quick call is not kept (replay.c).
+ * M7. An owner keeps mounts from running the file while he has an exclusive range, or a reservation
+ *     for writing (O5 in file.c). The order of his locks does not matter.
  *
  * Limits. The locks of a machine that never comes back stay until this gateway ends. */
 #include "front/nfs/nlm.h"
@@ -77,6 +79,7 @@ struct hold {
     struct host *host;
     uint64_t owner;
     struct nfs_file *file;
+    struct nfs_file *writer; /* M7; or NULL */
     uint32_t refs;
     bool is_old; /* M5 */
     bool shares;
@@ -211,11 +214,18 @@ static struct hold *hold_find(struct nfs_call *call, const struct nfs_node *node
 /* M3 */
 static void hold_put(struct hold *hold)
 {
-    if (!hold || --hold->refs > 0 || hold->shares ||
-        client_has_locks(hold->file->open, hold->owner))
+    if (!hold || --hold->refs > 0)
+        return;
+    const bool shares_writing = hold->shares && (hold->share.access & NFS_WRITES);
+    if (!shares_writing && !client_may_exclude(hold->file->open, hold->owner)) { /* M7 */
+        nfs_file_put(hold->writer);
+        hold->writer = NULL;
+    }
+    if (hold->shares || client_has_locks(hold->file->open, hold->owner))
         return;
     htable_remove(&hold->host->gateway->nlm->holds, &hold->node);
     list_remove(&hold->link);
+    hold->file->holds--;
     nfs_file_put(hold->file);
     host_put(hold->host);
     mem_free(hold);
@@ -247,7 +257,10 @@ static may_yield int hold_take(struct nfs_call *call, const struct nlm_lock *loc
         htable_insert(&nlm->holds, &hold->node, hold_key(&node, owner));
         list_push_back(&host->holds, &hold->link);
         host->refs++;
+        file->holds++;
     }
+    if (hold && !hold->writer && (access & NFS_WRITES))
+        hold->writer = nfs_file_get(file);
     nfs_file_put(file);
     host_put(host);
     *ret_hold = hold;
