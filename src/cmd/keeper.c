@@ -39,7 +39,8 @@
  * U7. The memory has bytes that programs were told are written. After an unmount or SIGTERM the
  *     keeper tries for END_MS more. If the memory still has something for servers, the keeper
  *     *stays*, and goes on trying. Its daemons then wait for servers for ever. Only SIGQUIT makes
- *     it give that up. The log says how much it is.
+ *     it give that up. The log says how much it is. The keeper does not stay for what lies in a
+ *     cache_dir, since the next mount needs that directory, and sends it.
  * U8. A keeper that stays must not keep programs waiting where nobody will answer. So it *lets go*
  *     of the device when a daemon has ended the mount, or has died with the option fuse_uring
  *     (front/fuse/queues.c). Linux then fails all calls. That needs no rights, and no unmount.
@@ -391,12 +392,26 @@ static int end_mount(const struct keeper *keeper, enum mount_end how)
 }
 
 /* Empty: there is nothing. */
-static void unsent_print(const struct keeper *keeper, char text[MOUNT_UNSENT_TEXT])
+static void unsent_print(struct kept_unsent unsent, char text[MOUNT_UNSENT_TEXT])
 {
-    const struct kept_unsent unsent = fuse_deputy_unsent(keeper->deputy);
     mount_unsent_print(unsent, text);
     if (!text[0] && unsent.times)
         snprintf(text, MOUNT_UNSENT_TEXT, "times of modification");
+}
+
+/* U7. No daemon has sealed them (D3 in mount_cache.c). */
+static void tell_cached(const struct keeper *keeper)
+{
+    char unsent[MOUNT_UNSENT_TEXT] = "";
+    const struct mount_cache_fds cache = keeper->serve->cache;
+    const size_t at = mount_cache_kept_at(cache);
+    if (at != 0)
+        unsent_print(fuse_deputy_unsent_in(keeper->deputy, cache.kept, at), unsent);
+    if (unsent[0])
+        log_error("mount-unsent",
+                  "path=%s unsent=\"%s\" effect=\"the next mount with this cache_dir sends them; "
+                  "a restart of the machine may lose them\"",
+                  keeper->serve->path, unsent);
 }
 
 static int give_up(const struct keeper *keeper, const char *why)
@@ -404,10 +419,12 @@ static int give_up(const struct keeper *keeper, const char *why)
     char unsent[MOUNT_UNSENT_TEXT] = "";
     const int result = end_mount(keeper, MOUNT_END_FORCE);
     if (keeper->ready)
-        unsent_print(keeper, unsent);
+        unsent_print(fuse_deputy_unsent(keeper->deputy), unsent);
     if (unsent[0])
         log_error("mount-lost", "path=%s lost=\"%s\" why=\"no daemon has sent them\"",
                   keeper->serve->path, unsent);
+    if (keeper->ready)
+        tell_cached(keeper);
     log_error("keeper-end", "path=%s why=\"%s\" unmount=%s effect=\"files there cannot be used\"",
               keeper->serve->path, why, result < 0 ? error_name(result) : "done");
     return EX_SOFTWARE;
@@ -466,7 +483,7 @@ static void try_anew(struct keeper *keeper)
 static bool must_stay(struct keeper *keeper)
 {
     char unsent[MOUNT_UNSENT_TEXT];
-    unsent_print(keeper, unsent);
+    unsent_print(fuse_deputy_unsent(keeper->deputy), unsent);
     if (keeper->may_lose || !unsent[0])
         return false;
     if (!keeper->stays)

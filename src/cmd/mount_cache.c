@@ -155,6 +155,13 @@ static struct disk_cache_kept head_now(void)
     return head;
 }
 
+size_t mount_cache_kept_at(struct mount_cache_fds fds)
+{
+    struct disk_cache_kept head;
+    const bool has_head = fds.kept >= 0 && pread(fds.kept, &head, sizeof head, 0) == sizeof head;
+    return has_head && head.layout == keep_layout() ? HEAD_BYTES : 0;
+}
+
 static int head_write(const struct disk_cache_kept *head)
 {
     return pwrite(cache.file, head, sizeof *head, 0) < 0 || fdatasync(cache.file) < 0 ? -errno : 0;

@@ -20,6 +20,9 @@ struct mount_cache_fds {
 const char *mount_cache_claim(const char *path, const char *mountpoint,
                               struct mount_cache_fds *ret_fds);
 
+/* For the keeper: where fds.kept has a struct client_kept of this version. 0: it has none. */
+size_t mount_cache_kept_at(struct mount_cache_fds fds);
+
 /* For the daemon, once. *kept: what the keeper holds; afterwards, what the client is to use.
  * resumes: an earlier daemon has served this mount. NULL, or why it cannot be served. */
 const char *mount_cache_open(const char *path, struct mount_cache_fds fds, bool resumes,

@@ -253,6 +253,19 @@ def ended(demo, name, end):
         mount.has_arrived()
 
 
+def cached(demo):
+    """The keeper does not stay for bytes in a cache_dir. It tells of them, and the next mount sends them."""
+    options = f"hard,cache_dir={demo.scratch}/cached,cache_size=16M"
+    with Mount(demo, "cached", options) as mount:
+        mount.starve()
+        mount.kill_with_unsent(closes=True)
+        os.kill(mount.keeper, signal.SIGTERM)
+        mount.await_end()
+        check(re.search(r'mount-unsent .* unsent="\d00000 bytes', cluster.read_text(mount.log)), "the log says what is not sent")
+    with Mount(demo, "cached-again", options):
+        wait_for(lambda: cluster.read(f"{demo.mnt}/cached-file") == 3 * DATA, 20, "the bytes of the last mount")
+
+
 def several_files(demo):
     """The next daemon finds its mount ended. It sends the bytes of all files, though it is done with the first one long before the second."""
     with Mount(demo, "several", "hard") as mount:
@@ -465,7 +478,7 @@ def test():
     demo = Cluster(size="1G")
     home = home_of_user(demo)
     scenes = [(refused,), (locked_again,), (held,), (writeback,), (given_up,), (start_hangs,), (starts_slowly,), (scarce,), (forced,), (only_time,), (queues, None),
-              (several_files,), (small_core,), (limited,),
+              (several_files,), (cached,), (small_core,), (limited,),
               (ended, "unmounted", end_by_umount),
               (ended, "terminated", lambda mount: os.kill(mount.keeper, signal.SIGTERM))]
     if home:

@@ -47,7 +47,8 @@
 enum { READS_MAX = 256 }; /* in one act: a daemon may be waiting for the lock */
 enum : uint32_t { NO_BUFFER = UINT32_MAX };
 
-#define AT(member) offsetof(struct keep_memory, member)
+#define AT(member)      offsetof(struct keep_memory, member)
+#define KEPT_AT(member) offsetof(struct client_kept, member)
 
 /* As much of a request as the deputy looks at. */
 struct beginning {
@@ -78,9 +79,14 @@ struct fuse_deputy *fuse_deputy_new(const struct fuse_keep_fds *fds)
 
 /* ---- the memory (V5) ------------------------------------------------------------------------- */
 
+static bool load_from(int fd, size_t at, void *data, size_t bytes)
+{
+    return pread(fd, data, bytes, (off_t)at) == (ssize_t)bytes;
+}
+
 static bool load(const struct fuse_deputy *deputy, size_t at, void *data, size_t bytes)
 {
-    return pread(deputy->fds->memory, data, bytes, (off_t)at) == (ssize_t)bytes;
+    return load_from(deputy->fds->memory, at, data, bytes);
 }
 
 static bool store(const struct fuse_deputy *deputy, size_t at, const void *data, size_t bytes)
@@ -319,23 +325,28 @@ bool fuse_deputy_act(struct fuse_deputy *deputy, uint64_t now_ns, uint64_t away_
     return reads;
 }
 
-struct kept_unsent fuse_deputy_unsent(struct fuse_deputy *deputy)
+struct kept_unsent fuse_deputy_unsent_in(struct fuse_deputy *deputy, int fd, size_t at)
 {
     struct kept_unsent unsent = {0};
-    if (!knows_layout(deputy) ||
-        !load(deputy, AT(client.behind.runs), deputy->runs, sizeof deputy->runs))
+    if (!load_from(fd, at + KEPT_AT(behind.runs), deputy->runs, sizeof deputy->runs))
         return (struct kept_unsent){.any = true};
     kept_unsent_add_runs(&unsent, deputy->runs);
     for (uint32_t i = 0; i < KEPT_BATCHES; i++) {
-        if (load(deputy, AT(client.steps.batches) + i * sizeof deputy->batch, &deputy->batch,
-                 offsetof(struct kept_batch, call)))
+        if (load_from(fd, at + KEPT_AT(steps.batches) + i * sizeof deputy->batch, &deputy->batch,
+                      offsetof(struct kept_batch, call)))
             kept_unsent_add_batch(&unsent, &deputy->batch);
         else
             unsent.any = true;
     }
-    if (load(deputy, AT(client.mtimes), deputy->mtimes, sizeof deputy->mtimes))
+    if (load_from(fd, at + KEPT_AT(mtimes), deputy->mtimes, sizeof deputy->mtimes))
         kept_unsent_add_times(&unsent, deputy->mtimes);
     else
         unsent.any = true;
     return unsent;
+}
+
+struct kept_unsent fuse_deputy_unsent(struct fuse_deputy *deputy)
+{
+    return knows_layout(deputy) ? fuse_deputy_unsent_in(deputy, deputy->fds->memory, AT(client))
+                                : (struct kept_unsent){.any = true};
 }

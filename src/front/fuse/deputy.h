@@ -20,5 +20,7 @@ bool fuse_deputy_can_act(const struct fuse_deputy *deputy);
 bool fuse_deputy_act(struct fuse_deputy *deputy, uint64_t now_ns, uint64_t away_ns, bool refuses);
 /* What the keeper's memory has for servers. Of a memory that cannot be read, it says `any`. */
 struct kept_unsent fuse_deputy_unsent(struct fuse_deputy *deputy);
+/* The same for a struct client_kept that lies at this offset of a file. */
+struct kept_unsent fuse_deputy_unsent_in(struct fuse_deputy *deputy, int fd, size_t at);
 
 #endif
