@@ -73,6 +73,7 @@ struct client_behind {
     bool unheard;                /* no fsync has told of a loss */
     int error;                   /* the last loss, */
     uint32_t errors;             /* and how many there were */
+    uint32_t untold;             /* files for writing that have yet to tell of them */
     struct kept_loss *loss;      /* its row for the next process; or NULL */
     struct waitq kick;           /* of that fiber */
     struct waitq done;

@@ -7,9 +7,11 @@
 #include <stdarg.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <time.h>
 
 #include <cmocka.h>
 
+#include "base/hash.h"
 #include "client/client_internal.h"
 #include "client/client_test_util.h"
 #include "client/client_volume.h"
@@ -356,6 +358,44 @@ static void closed_loss_body(void)
     }
 }
 
+/* The row stays until each file that was open for writing has told, or is closed. */
+static void untold_body(void)
+{
+    const struct client_cred reads = {.checked = true, .access = META_READS};
+    struct client_file *second, *reader, *late, *first = create(next_without_files(), "file");
+    struct client_inode *inode = first->inode;
+    CHECK(client_open(first->client, &fake_cred, inode->ino, &second) == 0);
+    CHECK(client_open(first->client, &reads, inode->ino, &reader) == 0);
+    loss_note(inode, -ENOSPC);
+    CHECK(client_file_hear(first) == -ENOSPC);
+    loss_note(inode, -ENOSPC);
+    CHECK(client_open(first->client, &fake_cred, inode->ino, &late) == 0);
+    CHECK(client_file_hear(reader) == -ENOSPC && client_file_hear(late) == 0);
+    CHECK(client_file_hear(first) == -ENOSPC && client_file_hear(first) == 0);
+    CHECK(inode->behind.loss && inode->behind.loss->untold);
+    CHECK(client_release(second) == 0 && !inode->behind.loss);
+}
+
+/* An outage loses the writes of all files. That costs about as much CPU time as their opens. */
+static void losses_body(void)
+{
+    enum { FILES = 20000, NOISE = 10 };
+    static struct client_file *files[FILES];
+    const struct meta_call opened = {.req.flags = META_WRITES};
+    struct client *client = next_without_files();
+    const clock_t began = clock();
+    for (uint32_t i = 0; i < FILES; i++)
+        files[i] = client_file_new(client_inode_take(client, FAKE_INODES + i), &opened);
+    const clock_t open = clock();
+    for (uint32_t i = 0; i < FILES; i++) {
+        loss_note(files[i]->inode, -EIO);
+        CHECK(client_file_hear(files[i]) == -EIO);
+    }
+    const clock_t losses = clock() - open;
+    print_message("CPU time: %ld us for opens, %ld us for losses\n", open - began, losses);
+    CHECK(losses < NOISE * (open - began) + CLOCKS_PER_SEC / 10);
+}
+
 /* Processes die when their fsync has its result, and has not answered. Then one does answer. */
 static void check_told(const struct client_opened *opened, int error)
 {
@@ -435,6 +475,22 @@ static void lost_step_body(void)
         CHECK(client_sync_inode(client, CFS_ROOT_INO) == (loses ? -EIO : 0));
         CHECK(client_sync_inode(client, CFS_ROOT_INO) == 0);
     }
+}
+
+/* R4 in release.c. The step may have made the inode that was read, and its server is busy. */
+static void read_after_step_body(void)
+{
+    const uint64_t ino = FAKE_INODES;
+    struct kept_read *read = session->reads[hash_u64(ino) % KEPT_READ_SETS];
+    (void)next_client();
+    *read = (struct kept_read){.ino = ino, .atime = {1}};
+    fake.faults[RPC_BATCH] = (struct fake_fault){.count = UINT32_MAX, .error = -ERR_BUSY};
+    (void)next_with_step(KEPT_SENT);
+    fiber_sleep(NS_PER_S);
+    CHECK(kept_has_unsent(session) && fake.calls[RPC_RELEASE] == 0 && read->ino == ino);
+    fake.faults[RPC_BATCH].count = 0;
+    fiber_sleep(NS_PER_S);
+    CHECK(!kept_has_unsent(session) && fake.calls[RPC_RELEASE] > 0 && read->ino == 0);
 }
 
 /* A write that needs no new size leaves a modification time to be sent. */
@@ -604,6 +660,21 @@ static void lost_step(void **state)
     run(lost_step_body);
 }
 
+static void read_after_step(void **state)
+{
+    run(read_after_step_body);
+}
+
+static void untold(void **state)
+{
+    run(untold_body);
+}
+
+static void losses_cost_nothing(void **state)
+{
+    run(losses_body);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -623,6 +694,9 @@ int main(void)
         cmocka_unit_test(told_write),
         cmocka_unit_test(told_step),
         cmocka_unit_test(lost_step),
+        cmocka_unit_test(read_after_step),
+        cmocka_unit_test(untold),
+        cmocka_unit_test(losses_cost_nothing),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

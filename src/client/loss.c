@@ -51,24 +51,18 @@ void loss_forget(struct client_inode *inode)
     inode->behind.loss = NULL;
 }
 
-static bool has_untold(const struct client_inode *inode)
+/* All files that are open now have yet to tell. */
+static void count_error(struct client_inode *inode)
 {
-    const struct client_file *file;
-    if (inode->writing_files == 0)
-        return false;
-    list_for_each (file, &inode->client->files, link) {
-        if (file->inode == inode && !file->closing && (file->access & META_WRITES) &&
-            file->errors_heard != inode->behind.errors)
-            return true;
-    }
-    return false;
+    inode->behind.errors++;
+    inode->behind.untold = inode->writing_files;
 }
 
 /* Have the inode's row say who has yet to tell. */
 static void row_update(struct client_inode *inode)
 {
     struct client_behind *behind = &inode->behind;
-    const bool untold = inode->client->restores_files || has_untold(inode);
+    const bool untold = inode->client->restores_files || behind->untold > 0;
     if (!untold && !behind->unheard) {
         loss_forget(inode);
         return;
@@ -91,7 +85,8 @@ static void row_restore(struct client *client, struct kept_loss *row)
     } else {
         behind->loss = row;
         behind->error = row->error;
-        behind->errors += row->untold && inode->writing_files > 0;
+        if (row->untold && inode->writing_files > 0)
+            count_error(inode);
         behind->unheard = row->unheard;
         row_update(inode);
     }
@@ -123,7 +118,7 @@ void loss_count(struct client *client)
 void loss_note(struct client_inode *inode, int error)
 {
     inode->behind.error = error;
-    inode->behind.errors++;
+    count_error(inode);
     inode->behind.unheard = true;
     loss_count(inode->client);
     row_update(inode);
@@ -173,6 +168,7 @@ int client_file_error(struct client_file *file)
     if (!is_news)
         return error;
     file->writes_heard = file->errors_heard;
+    inode->behind.untold -= !file->closing && (file->access & META_WRITES);
     if (inode->behind.loss)
         row_update(inode);
     return error;
