@@ -324,30 +324,31 @@ static void queue_fiber(void *arg)
     queue->ended++;
 }
 
+static enum queue_verb queued_verb;
+
 static void queue_body(void)
 {
     enum { THREADS = 10 };
     const struct client_options short_options = {.io_timeout_ns = 3 * NS_PER_S};
-    struct queue queue = {.client = fake_client(&short_options)};
+    struct queue queue = {.client = fake_client(&short_options), .verb = queued_verb};
     queue.file = create(queue.client, "f");
     fiber_sleep(2 * NS_PER_S);
     sim_pause(fake.server[0], true);
-    for (; queue.verb < QUEUE_VERBS; queue.verb++) {
-        const uint64_t start_ns = env_now_ns();
-        queue.ended = 0;
-        for (uint32_t i = 0; i < THREADS; i++) {
-            fiber_spawn("queue", queue_fiber, &queue);
-            fiber_sleep(10 * NS_PER_MS);
-        }
-        while (queue.ended < THREADS)
-            fiber_sleep(100 * NS_PER_MS);
-        CHECK(env_now_ns() - start_ns < 4 * NS_PER_S);
+    const uint64_t start_ns = env_now_ns();
+    for (uint32_t i = 0; i < THREADS; i++) {
+        fiber_spawn("queue", queue_fiber, &queue);
+        fiber_sleep(10 * NS_PER_MS);
     }
+    while (queue.ended < THREADS)
+        fiber_sleep(100 * NS_PER_MS);
+    CHECK(env_now_ns() - start_ns < 4 * NS_PER_S);
 }
 
+/* Each verb has its own world. What a failed write leaves behind would end a setattr early. */
 static void timeouts_do_not_add_up(void **state)
 {
-    fake_play(7, queue_body);
+    for (queued_verb = 0; queued_verb < QUEUE_VERBS; queued_verb++)
+        fake_play(7, queue_body);
 }
 
 static void damaged_reply_body(void)

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 /* Goal: the ranks of a large job can lock one file, and a hostile client cannot do much harm by
  * locks.
- * Method: scenes on two mounts. Virtual time; arguments: seeds (default: 1). */
+ * Method: scenes on three mounts. Virtual time; arguments: seeds (default: 1). */
 #include <stdlib.h>
 #include <sys/stat.h>
 #include <time.h>
@@ -11,7 +11,7 @@
 #include "meta/range_row.h"
 #include "node/node_internal.h"
 
-enum { NODES = 3, MOUNTS = 2, HOLDER = 1, ASKER = 2, FIRST = 100 };
+enum { NODES = 3, MOUNTS = 3, HOLDER = 1, ASKER = 2, FIRST = 100 };
 enum { HOSTILE = 16, WAITERS = 300, RANKS = 34000, MANY = 3 * KEPT_FEW, PROBES = 1000, SLOWER = 5 };
 enum { FLIPS = 400, MISSES_PPM = 500000, FULL_MIN = 4096, FULL_MAX = 8192 };
 #define ENDED_NS (30 * NS_PER_S) /* by then the locks of a dead mount are swept */
@@ -254,6 +254,55 @@ static void job(struct run *run)
     EXPECT(run->waiting == 0);
 }
 
+/* ---- the sweep ------------------------------------------------------------------------------- */
+
+/* More than a record of the sweep looks at. Owners lie in the order of their numbers. */
+enum { SWEPT = 1500 };
+
+/* First come SWEPT owners of the second mount. Then the second and the third take turns. */
+static may_yield void set_mixed(struct run *run, uint32_t mode)
+{
+    const bool dies = run->mount == &run->mounts[2];
+    for (uint64_t i = 0; i < 3 * SWEPT && !run->failed; i++) {
+        if (dies == (i >= SWEPT && i % 2))
+            CHECK(set_flock(run->mount->file, FIRST + i, mode));
+    }
+}
+
+static may_yield void mixed_fiber(void *arg)
+{
+    struct run *run = arg;
+    set_mixed(run, RANGE_SHARED);
+    run->done = true;
+}
+
+/* An owner who has lost his lock would get EIO. */
+static may_yield void swept_fiber(void *arg)
+{
+    struct run *run = arg;
+    EXPECT(!client_lock_lost(run->mount->file));
+    set_mixed(run, RANGE_SHARED);
+    set_mixed(run, RANGE_FREE);
+    CHECK(set_flock(run->mount->file, ASKER, RANGE_EXCLUSIVE));
+    CHECK(set_flock(run->mount->file, ASKER, RANGE_FREE));
+    run->done = true;
+}
+
+/* A mount dies with the primary. So no session ends at the next one, which finds readers only. */
+static void sweep(struct run *run)
+{
+    on(run, 1, mixed_fiber);
+    on(run, 2, mixed_fiber);
+    const struct map_view *view = map_client_view(run->mounts[1].map);
+    const uint32_t primary = map_view_of_ino(view, run->ino)->primary - 1;
+    cluster_crash(&run->cluster, primary);
+    sim_node_crash(run->mounts[2].host);
+    sim_run_for(run->cluster.sim, ENDED_NS);
+    on(run, 1, swept_fiber);
+    cluster_restart(&run->cluster, primary);
+    sim_run_for(run->cluster.sim, ENDED_NS);
+}
+
 /* ---- lists (O6 in client/locker.c) ----------------------------------------------------------- */
 
 static may_yield int set_many(struct run *run, uint64_t owner, uint32_t count, uint32_t mode)
@@ -315,6 +364,7 @@ static bool run_seed(uint64_t seed, bool asked)
         run->mounts[i].host = cluster_host(&run->cluster, 1 + i);
         on(run, i, mount_fiber);
     }
+    sweep(run);
     on(run, 1, queue_fiber);
     cluster_set_misses(&run->cluster, MISSES_PPM);
     on(run, 1, moving_fiber);
