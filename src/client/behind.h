@@ -35,6 +35,7 @@ struct behind_room {
     struct squeezer *squeezer; /* for streams; made on first use */
     uint64_t order;
     uint64_t moved_ns;   /* when a run was last taken or given back */
+    uint64_t sent_ns;    /* when servers have last got the bytes of one */
     uint64_t asked_ns;   /* when we asked how much the servers have left; 0: never */
     uint64_t free_bytes; /* what they said */
     uint32_t loss_next;  /* no earlier one of client_kept.losses is free */

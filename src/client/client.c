@@ -264,7 +264,6 @@ static may_yield void flush_all_fiber(void *arg)
         }
         client_inode_put(inode);
     }
-    relaxed_settle(flush->client);
     flush->client->ends = true;
     (void)gather_each(GIVERS, (struct gather_width){"client-end", GIVERS}, give_back,
                       flush); /* it has no errors */
@@ -275,7 +274,11 @@ static may_yield void flush_all_fiber(void *arg)
 
 static may_yield void flush_to_end(struct client *client, bool has_next)
 {
+    /* A cache_dir keeps the bytes for the next mount, which waits for that directory. */
+    const bool is_last = !has_next && !client->cache;
     uint64_t deadline_ns = env_now_ns() + END_NS;
+    if (!has_next)
+        client->flushed_until_ns = UINT64_MAX; /* programs may still write */
     if (behind_has_runs(client) || lazy_find(client) || writer_find(client, has_next)) {
         struct flush_all *flush = mem_zalloc(sizeof *flush);
         flush->client = client;
@@ -283,8 +286,11 @@ static may_yield void flush_to_end(struct client *client, bool has_next)
         flush->refs = 2; /* ours and the fiber's: the fiber may outlive our wait */
         waitq_init(&flush->wait);
         fiber_spawn("client-flush", flush_all_fiber, flush);
-        while (!flush->done && env_now_ns() < deadline_ns)
+        while (!flush->done && env_now_ns() < deadline_ns) {
             (void)waitq_wait(&flush->wait, deadline_ns);
+            if (is_last) /* this ends: no runs are added */
+                deadline_ns = MAX(deadline_ns, client->behind_room.sent_ns + END_NS);
+        }
         flush_all_put(flush);
     }
     client->ends = true;

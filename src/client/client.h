@@ -49,8 +49,8 @@ struct client *client_new(struct rpc *rpc, struct map_client *map,
                           const struct client_options *options);
 /* What the key of this client allows; servers see to it. Borrowed until the caller yields. */
 const struct map_rights *client_rights(const struct client *client);
-/* Send what the client has kept back (bytes, modification times, closed files). Call it before an
- * orderly end. Takes at most two seconds, even if servers do not answer. */
+/* Send what the client has kept back (bytes, modification times, closed files), and keep nothing
+ * back from now on. Call it before an orderly end. Ends if servers take no bytes for 2 s. */
 may_yield void client_flush_all(struct client *client);
 /* The last call: nobody goes on with the session, so servers need not wait for it. */
 may_yield void client_leave(struct client *client);

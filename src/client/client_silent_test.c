@@ -253,13 +253,72 @@ static void writes_pass_bytes_that_wait(void **state)
     fake_play(5, room_body);
 }
 
+/* ---- the end --------------------------------------------------------------------------------- */
+
+static void append_fiber(void *arg)
+{
+    for (;;) {
+        CHECK(write_at(test.well, (CROWD + 1ull) * BLOCK + test.ended, bytes, 1) == 0);
+        test.ended++;
+        fiber_sleep(NS_PER_MS);
+    }
+}
+
+/* A program goes on writing while the last flush waits for the silent group. */
+static void busy_end_body(void)
+{
+    start_keeping_back();
+    CHECK(write_at(test.file, 0, bytes, BLOCK) == 0);
+    fiber_spawn("append", append_fiber, NULL);
+    fiber_sleep(SOON_NS);
+    const uint64_t start_ns = env_now_ns();
+    client_flush_all(test.client);
+    CHECK(env_now_ns() < start_ns + 2 * NS_PER_S + SOON_NS && test.ended > 100);
+    CHECK(fake.inodes[client_file_ino(test.well)].size >= (CROWD + 1ull) * BLOCK + test.ended);
+}
+
+static void the_end_keeps_nothing_back(void **state)
+{
+    fake_play(7, busy_end_body);
+}
+
+static void slow_servers_fiber(void *arg)
+{
+    for (uint32_t i = 0; i < 2; i++) {
+        fiber_sleep(3 * NS_PER_S / 2);
+        sim_pause(fake.server[i], false);
+    }
+}
+
+/* The bytes take three seconds, but servers never pause for two. */
+static void slow_end_body(void)
+{
+    start_keeping_back();
+    CHECK(write_at(test.file, 0, "file", 4) == 0 && write_at(test.well, 0, "well", 4) == 0);
+    sim_pause(fake.server[0], true);
+    fiber_spawn("slow", slow_servers_fiber, NULL);
+    client_flush_all(test.client);
+    CHECK(memcmp(fake.data[client_file_ino(test.file)], "file", 4) == 0);
+    CHECK(!behind_has_runs(test.client) && test.file->inode->mtime_lazy.ns == 0);
+}
+
+static void the_end_waits_for_slow_servers(void **state)
+{
+    fake_play(8, slow_end_body);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(changes_pass_a_crowd),       cmocka_unit_test(slots_are_reserved_by_group),
-        cmocka_unit_test(writes_pass_a_crowd),        cmocka_unit_test(times_pass_a_silent_group),
-        cmocka_unit_test(times_pass_waiting_bytes),   cmocka_unit_test(writes_pass_bytes_that_wait),
+        cmocka_unit_test(changes_pass_a_crowd),
+        cmocka_unit_test(slots_are_reserved_by_group),
+        cmocka_unit_test(writes_pass_a_crowd),
+        cmocka_unit_test(times_pass_a_silent_group),
+        cmocka_unit_test(times_pass_waiting_bytes),
+        cmocka_unit_test(writes_pass_bytes_that_wait),
         cmocka_unit_test(waiting_times_cost_nothing),
+        cmocka_unit_test(the_end_keeps_nothing_back),
+        cmocka_unit_test(the_end_waits_for_slow_servers),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -59,23 +59,6 @@ void relaxed_written(struct client_inode *inode, struct file_time now, bool insi
     client_inode_lazy_mtime(inode, now);
 }
 
-void relaxed_settle(struct client *client)
-{
-    uint64_t count;
-    if (!client->options.no_times) /* who sets it for a file closes that file */
-        return;
-    struct htable_node **nodes = htable_nodes(&client->inodes, &count);
-    for (uint64_t i = 0; i < count; i++)
-        behind_hurry(client_inode_get(container_of(nodes[i], struct client_inode, node)));
-    for (uint64_t i = 0; i < count; i++) {
-        struct client_inode *inode = container_of(nodes[i], struct client_inode, node);
-        const int result = behind_settle(inode);
-        (void)result; /* ship.c logs what is lost */
-        client_inode_put(inode);
-    }
-    mem_free(nodes);
-}
-
 /* ---- stale ----------------------------------------------------------------------------------- */
 
 bool relaxed_is_recent(const struct client_inode *inode, uint64_t at_ns, uint64_t stale_ns)

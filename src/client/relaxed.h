@@ -12,8 +12,6 @@ struct client_inode;
 /* A write has changed bytes at `now`, and no request has said so. Keeps that time back for the
  * server, unless it may be left out. inside: the write has not made the file longer. */
 void relaxed_written(struct client_inode *inode, struct file_time now, bool inside);
-/* Wait until bytes that wait without a time are sent, or lost. */
-may_yield void relaxed_settle(struct client *client);
 
 /* Is what is known of an open inode younger than stale_ns? at_ns: when it was the truth. */
 bool relaxed_is_recent(const struct client_inode *inode, uint64_t at_ns, uint64_t stale_ns);

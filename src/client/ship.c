@@ -66,7 +66,11 @@ static may_yield int send_run(void *context, uint32_t index)
 {
     const struct batch *batch = context;
     const struct behind_run *run = batch->runs[batch->sent + index];
-    return client_write_bytes(batch->inode, run->kept->offset, bytes_of(run), &batch->held);
+    const int result =
+        client_write_bytes(batch->inode, run->kept->offset, bytes_of(run), &batch->held);
+    if (result == 0)
+        run->client->behind_room.sent_ns = env_now_ns();
+    return result;
 }
 
 /* One run after another, each with its size: for small files, and after the group has lost its
@@ -83,6 +87,7 @@ static may_yield int send_slowly(struct batch *batch)
         batch->held.kept = run->commit;
         result = client_write_inode(inode, run->kept->offset, bytes_of(run), &batch->held);
         if (result == 0) {
+            inode->client->behind_room.sent_ns = env_now_ns();
             behind_run_free(run);
             batch->sent++;
         }
