@@ -80,7 +80,8 @@ static may_yield void close_file(struct nfs_file *file)
 {
     struct nfs_gateway *gateway = file->node.export->gateway;
     struct client_file *open = file->open;
-    if (file->written) /* O3 */
+    nfs_file_end_writing(file); /* O5: its release may wait, outside of the table */
+    if (file->written)          /* O3 */
         (void)note_loss(gateway, client_fdatasync(open));
     htable_remove(&gateway->files->all, &file->by_ino);
     mem_free(file);
