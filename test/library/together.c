@@ -3,6 +3,7 @@
 #include "check.h"
 
 #include <grp.h>
+#include <signal.h>
 #include <stdatomic.h>
 #include <sys/file.h>
 #include <sys/mman.h>
@@ -174,11 +175,54 @@ static void write_records(const char *name, int appends)
         TRUE(callers[i].result == LARGE && is_whole(bytes[i]));
 }
 
+static double seconds(void)
+{
+    struct timespec now;
+    OK(clock_gettime(CLOCK_MONOTONIC, &now));
+    return (double)now.tv_sec + (double)now.tv_nsec / 1e9;
+}
+
+static struct {
+    uint8_t *page;
+    int fd, other;
+    bool closes;
+    double waited;
+} fault;
+
+static void append_in_handler(int signo)
+{
+    (void)signo;
+    if (fault.closes)
+        OK(cfs_close(fs, fault.fd));
+    const double begin = seconds();
+    IS(cfs_write(fs, fault.other, "x", 1), 1);
+    fault.waited = seconds() - begin;
+    OK(mprotect(fault.page, 1, PROT_READ));
+}
+
+/* The thread appends again between two parts of its own call. Returns how long that has waited. */
+static double stand_still(bool closes)
+{
+    uint8_t *bytes = mmap(NULL, LARGE, PROT_READ, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    TRUE(bytes != MAP_FAILED);
+    OK(sigaction(SIGSEGV, &(struct sigaction){.sa_handler = append_in_handler}, NULL));
+    fault.page = bytes + CFS_IO_MAX;
+    fault.closes = closes;
+    fault.fd = OK(cfs_open(fs, "appended", O_WRONLY | O_APPEND, 0));
+    fault.other = OK(cfs_open(fs, "appended", O_WRONLY | O_APPEND, 0));
+    OK(mprotect(fault.page, 1, PROT_NONE));
+    IS(cfs_write(fs, fault.fd, bytes, LARGE), closes ? CFS_IO_MAX : LARGE);
+    TRUE(signal(SIGSEGV, SIG_DFL) != SIG_ERR);
+    return fault.waited;
+}
+
 /* lib/turn.c */
 void case_large(void)
 {
     write_records("appended", O_APPEND);
     write_records("written", 0);
+    TRUE(stand_still(true) < 4);
+    TRUE(stand_still(false) > 4); /* T2 */
 }
 
 /* The buffer is a mapping of the same file. Its fault recalls the library's lease (B3 in
@@ -361,13 +405,6 @@ static void *keep_writing(void *arg)
         OK(cfs_fsync(fs, fds[blocks % FILES]));
     }
     return NULL;
-}
-
-static double seconds(void)
-{
-    struct timespec now;
-    OK(clock_gettime(CLOCK_MONOTONIC, &now));
-    return (double)now.tv_sec + (double)now.tv_nsec / 1e9;
 }
 
 /* 128 requests run at a time. One timeout after the other, these would take 19 s. */
