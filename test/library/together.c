@@ -3,6 +3,7 @@
 #include "check.h"
 
 #include <grp.h>
+#include <signal.h>
 #include <stdatomic.h>
 #include <sys/file.h>
 #include <sys/mman.h>
@@ -103,6 +104,125 @@ void case_growth(void)
         OK(cfs_close(fs, shared));
         OK(close(shared_mounted));
     }
+}
+
+/* ---- calls in parts -------------------------------------------------------------------------- */
+
+enum { CALLERS = 4, LARGE = 2 * CFS_IO_MAX + 1000 };
+
+struct caller {
+    pthread_t thread;
+    uint8_t *bytes;
+    size_t count;
+    int fd;
+    bool reads;
+    bool at_offset;
+    int64_t result;
+};
+
+static pthread_barrier_t start;
+
+static void *call_once(void *arg)
+{
+    struct caller *me = arg;
+    (void)pthread_barrier_wait(&start);
+    me->result = me->reads       ? cfs_read(fs, me->fd, me->bytes, me->count)
+                 : me->at_offset ? cfs_pwrite(fs, me->fd, me->bytes, me->count, 0)
+                                 : cfs_write(fs, me->fd, me->bytes, me->count);
+    return NULL;
+}
+
+static void call_together(struct caller callers[CALLERS])
+{
+    IS(pthread_barrier_init(&start, NULL, CALLERS), 0);
+    for (uint32_t i = 0; i < CALLERS; i++)
+        IS(pthread_create(&callers[i].thread, NULL, call_once, &callers[i]), 0);
+    for (uint32_t i = 0; i < CALLERS; i++)
+        IS(pthread_join(callers[i].thread, NULL), 0);
+    IS(pthread_barrier_destroy(&start), 0);
+}
+
+static bool is_whole(const uint8_t *bytes)
+{
+    return memcmp(bytes, bytes + 1, LARGE - 1) == 0;
+}
+
+/* Each thread writes one record. Two of them share a descriptor, and without O_APPEND all do. Then
+ * all read one record by the same descriptor. */
+static void write_records(const char *name, int appends)
+{
+    static uint8_t bytes[CALLERS][LARGE];
+    struct caller callers[CALLERS];
+    const int fd = OK(cfs_open(fs, name, O_RDWR | O_CREAT | appends, 0644));
+    for (uint32_t i = 0; i < CALLERS; i++) {
+        memset(bytes[i], (int)i + 1, LARGE);
+        callers[i] = (struct caller){.bytes = bytes[i], .count = LARGE, .fd = fd};
+        callers[i].at_offset = appends && i == 3;
+        if (appends && i >= 2)
+            callers[i].fd = OK(cfs_open(fs, name, O_WRONLY | O_APPEND, 0));
+    }
+    call_together(callers);
+    for (uint32_t i = 0; i < CALLERS; i++) {
+        IS(callers[i].result, LARGE);
+        IS(cfs_pread(fs, fd, bytes[i], LARGE, (int64_t)i * LARGE), LARGE);
+        TRUE(is_whole(bytes[i]));
+        callers[i].fd = fd;
+        callers[i].reads = true;
+    }
+    OK(cfs_lseek(fs, fd, 0, SEEK_SET));
+    call_together(callers);
+    for (uint32_t i = 0; i < CALLERS; i++)
+        TRUE(callers[i].result == LARGE && is_whole(bytes[i]));
+}
+
+static double seconds(void)
+{
+    struct timespec now;
+    OK(clock_gettime(CLOCK_MONOTONIC, &now));
+    return (double)now.tv_sec + (double)now.tv_nsec / 1e9;
+}
+
+static struct {
+    uint8_t *page;
+    int fd, other;
+    bool closes;
+    double waited;
+} fault;
+
+static void append_in_handler(int signo)
+{
+    (void)signo;
+    if (fault.closes)
+        OK(cfs_close(fs, fault.fd));
+    const double begin = seconds();
+    IS(cfs_write(fs, fault.other, "x", 1), 1);
+    fault.waited = seconds() - begin;
+    OK(mprotect(fault.page, 1, PROT_READ));
+}
+
+/* The thread appends again between two parts of its own call. Returns how long that has waited. */
+static double stand_still(bool closes)
+{
+    uint8_t *bytes = mmap(NULL, LARGE, PROT_READ, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    TRUE(bytes != MAP_FAILED);
+    OK(sigaction(SIGSEGV, &(struct sigaction){.sa_handler = append_in_handler}, NULL));
+    fault.page = bytes + CFS_IO_MAX;
+    fault.closes = closes;
+    fault.fd = OK(cfs_open(fs, "appended", O_WRONLY | O_APPEND, 0));
+    fault.other = OK(cfs_open(fs, "appended", O_WRONLY | O_APPEND, 0));
+    OK(mprotect(fault.page, 1, PROT_NONE));
+    IS(cfs_write(fs, fault.fd, bytes, LARGE), closes ? CFS_IO_MAX : LARGE);
+    TRUE(signal(SIGSEGV, SIG_DFL) != SIG_ERR);
+    return fault.waited;
+}
+
+/* lib/turn.c */
+void case_large(void)
+{
+    write_records("appended", O_APPEND);
+    write_records("written", 0);
+    TRUE(stand_still(true) < 4);
+    TRUE(stand_still(false) > 4); /* T2 */
 }
 
 /* The buffer is a mapping of the same file. Its fault recalls the library's lease (B3 in
@@ -287,13 +407,6 @@ static void *keep_writing(void *arg)
     return NULL;
 }
 
-static double seconds(void)
-{
-    struct timespec now;
-    OK(clock_gettime(CLOCK_MONOTONIC, &now));
-    return (double)now.tv_sec + (double)now.tv_nsec / 1e9;
-}
-
 /* 128 requests run at a time. One timeout after the other, these would take 19 s. */
 static void queue_in_vain(struct cfs *hasty)
 {
@@ -311,6 +424,20 @@ static void queue_in_vain(struct cfs *hasty)
     for (int i = 0; i < QUEUED; i++)
         IS(done[i].result, -EIO);
     OK(cfs_ring_free(ring));
+}
+
+/* T3 in lib/turn.c. One timeout after the other, these would take four of them. */
+static void append_in_vain(int fd, double timeout)
+{
+    struct caller callers[CALLERS];
+    uint8_t byte = 0;
+    for (uint32_t i = 0; i < CALLERS; i++)
+        callers[i] = (struct caller){.bytes = &byte, .count = 1, .fd = fd};
+    const double begin = seconds();
+    call_together(callers);
+    TRUE(seconds() - begin < 3 * timeout);
+    for (uint32_t i = 0; i < CALLERS; i++)
+        IS(callers[i].result, -EIO);
 }
 
 void case_failure(void)
@@ -332,7 +459,8 @@ void case_failure(void)
         IS(memcmp(got, wanted, BLOCK), 0);
     }
     OK(cfs_disconnect(fs));
-    fs = NULL;
+    fs = connect_with((struct cfs_options){.io_timeout_ms = 1000});
+    const int log = OK(cfs_open(fs, "a", O_WRONLY | O_APPEND, 0));
 
     const struct cfs_options options = {
         .size = sizeof options, .io_timeout_ms = 300, .log = count_line, .log_context = &hasty};
@@ -343,4 +471,6 @@ void case_failure(void)
     TRUE(lines > 0);
     queue_in_vain(hasty);
     OK(cfs_disconnect(hasty));
+    append_in_vain(log, 1);
+    _exit(0); /* an orderly end would wait for servers */
 }

@@ -20,7 +20,7 @@
  *     it is there.
  * O5. A file for writing keeps mounts from running it, and the other way round (ETXTBSY). One that
  *     only waits for further calls is closed when a mount asks. Who only reads has no such file, or
- *     one that does not count any more.
+ *     one that does not count any more. Nor does a file count that only serves locks.
  *
  * Limits. Share reservations hold within this gateway. */
 #include "front/nfs/file.h"
@@ -80,7 +80,8 @@ static may_yield void close_file(struct nfs_file *file)
 {
     struct nfs_gateway *gateway = file->node.export->gateway;
     struct client_file *open = file->open;
-    if (file->written) /* O3 */
+    nfs_file_end_writing(file); /* O5: its release may wait, outside of the table */
+    if (file->written)          /* O3 */
         (void)note_loss(gateway, client_fdatasync(open));
     htable_remove(&gateway->files->all, &file->by_ino);
     mem_free(file);
@@ -183,7 +184,7 @@ bool files_close_idle(void *context, const struct client_closing *closing)
     files_drop(gateway, closing->ino);
     for_each_file(file, gateway, closing->ino)
     {
-        if (file->refs == 0)
+        if (file->refs == file->holds)
             nfs_file_end_writing(file);
     }
     return true;
