@@ -34,7 +34,7 @@ Request = collections.namedtuple("Request", "name unique node body")
 
 
 class Tiny:
-    def __init__(self, content):
+    def __init__(self, content, checks_rights=True):
         self.content, self.owner, self.changes = bytearray(content), 0, 1
         self.kind, self.mode = stat.S_IFREG, 0o666
         self.open_flags = KEEP_CACHE
@@ -48,7 +48,7 @@ class Tiny:
         self.top = tempfile.mkdtemp(prefix="claudefs-tiny-")
         self.path = f"{self.top}/file"
         self.device = os.open("/dev/fuse", os.O_RDWR | os.O_NONBLOCK)
-        options = f"fd={self.device},rootmode=40000,user_id=0,group_id=0,allow_other,default_permissions"
+        options = f"fd={self.device},rootmode=40000,user_id=0,group_id=0,allow_other" + ",default_permissions" * checks_rights
         if libc.mount(b"tiny", self.top.encode(), b"fuse", ctypes.c_ulong(0), options.encode()) != 0:
             raise OSError(ctypes.get_errno(), "mount")
 
