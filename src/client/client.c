@@ -233,6 +233,7 @@ static may_yield int give_back(void *context, uint32_t index)
     while ((inode = writer_find(flush->client, flush->has_next)) != NULL) {
         client_inode_get(inode);
         inode->held.writer = CLIENT_READS_ONLY;
+        held_set_part(inode, NULL);
         if (client_inode_end_writer(inode) < 0)
             log_info("client-end", "ino=%llx effect=\"who looks at the file next waits a moment\"",
                      (unsigned long long)inode->ino);

@@ -253,7 +253,8 @@ struct client_file {
     struct client *client;
     struct client_inode *inode;
     uint64_t open_id;
-    uint32_t access; /* META_READS, ... */
+    uint32_t access;           /* META_READS, ... */
+    struct client_opened *row; /* client_file_keep; or NULL */
     struct wire_cap cap;
     uint32_t group;    /* where the open is registered, */
     uint32_t epoch;    /* when, */

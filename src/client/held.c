@@ -51,9 +51,9 @@
  * H21. A recall waits for a write that the last process had begun (P5 in kept.c). That write needs
  *     the lease. So until it has ended, writes ask as in H11, and do not wait for the recall.
  * H30. The last process may have ended between two parts of an append (H29 in held_recall.c). It
- *     keeps that lease. So a recall waits for the next part of each file that is open to append,
- *     unless a server says that the lease is not ours alone. Writes ask as in H11 meanwhile. Until
- *     a server has said either, the recall waits only as long as for a latch (H20). */
+ *     keeps that lease. The kept row of the file says so from before a part is taken, and no longer
+ *     than the lease is ours alone. A recall then waits for the next part, unless a server says that
+ *     we were fenced. Writes ask as in H11 meanwhile. */
 #include "client/held_internal.h"
 
 #include "base/assert.h"
@@ -69,11 +69,23 @@ void held_init(struct client_held *held)
 
 /* ---- what we have ---------------------------------------------------------------------------- */
 
-void held_check_part(struct client_inode *inode, const struct wire_attr *attr)
+/* H30. A closed file's row may be another file's by now. */
+static void keep_part(const struct client_file *file, bool goes_on)
 {
-    if (!(attr->flags & ATTR_WRITER))
-        inode->held.part_of = NULL;
-    inode->held.doubts_part = false;
+    if (file && file->row && file->row->ino == file->inode->ino &&
+        file->row->open_id == file->open_id)
+        __atomic_store_n(&file->row->in_parts, goes_on, __ATOMIC_SEQ_CST);
+}
+
+void held_set_part(struct client_inode *inode, const struct client_file *file)
+{
+    struct client_held *held = &inode->held;
+    keep_part(file, true);
+    if (held->part_of != file)
+        keep_part(held->part_of, false);
+    held->part_of = file;
+    if (file)
+        held->part_ns = env_now_ns();
 }
 
 void held_learn(struct client_inode *inode, const struct meta_call *meta, uint64_t asked_ns)
@@ -82,7 +94,8 @@ void held_learn(struct client_inode *inode, const struct meta_call *meta, uint64
     struct client_held *held = &inode->held;
     if (attr->flags & ATTR_WRITER)
         behind_learn(inode, meta->rep.grants);
-    held_check_part(inode, attr);
+    else
+        held_set_part(inode, NULL);
     const bool overtaken = known_is_recalled(inode->client, inode->ino, asked_ns, attr->change) ||
                            asked_ns <= inode->client->fenced_ns;
     if ((overtaken && !meta->is_local) || held->ends > 0)
@@ -189,7 +202,7 @@ void held_void(void *context)
         struct client_inode *inode = container_of(node, struct client_inode, node);
         drop_unheld(inode);
         inode->held.writer = CLIENT_READS_ONLY;
-        inode->held.part_of = NULL;
+        held_set_part(inode, NULL);
         behind_void(inode);
     }
 }
@@ -208,15 +221,11 @@ uint64_t held_patience_end_ns(const struct client *client)
     return deadline_ns ? deadline_ns : UINT64_MAX;
 }
 
-void held_inherit(struct client_file *file)
+void held_inherit(struct client_file *file, bool in_parts)
 {
-    struct client_held *held = &file->inode->held;
-    held->shrank = true;                                                 /* K7 in known.c */
-    if ((file->access & META_WRITES) && (file->access & META_APPENDS)) { /* H30 */
-        held->part_of = file;
-        held->part_ns = env_now_ns();
-        held->doubts_part = true;
-    }
+    file->inode->held.shrank = true; /* K7 in known.c */
+    if (in_parts)
+        held_set_part(file->inode, file);
 }
 
 static bool inherits_part(const struct client_inode *inode)

@@ -28,7 +28,6 @@ struct client_held {
     bool shrank;         /* an adapter may take it for longer than it is (K7, too) */
     bool paged;          /* client_pages_read */
     bool latched;        /* client_latch */
-    bool doubts_part;    /* part_of is only a guess (H30) */
     bool drops_for_writer; /* pages, for a recall of the write lease */
     uint64_t given_up_ns;  /* when a recall last took the write lease */
     uint32_t lent;         /* those of the users that are the adapter's */
@@ -91,10 +90,10 @@ may_yield must_check int held_take_pages(struct client_file *file, uint64_t offs
 /* Use what we hold, or do not hold, without waiting; for the end of something that used it. */
 void held_use(struct client_inode *inode);
 void held_give(struct client_inode *inode);
-/* An earlier process had the file open. Nobody knows what it has held. */
-void held_inherit(struct client_file *file);
-/* H30. An answer has said whether the write lease is ours alone. */
-void held_check_part(struct client_inode *inode, const struct wire_attr *attr);
+/* An earlier process had the file open. Nobody knows what it has held, but for in_parts (H30). */
+void held_inherit(struct client_file *file, bool in_parts);
+/* From now on another part of an append by this file may follow. NULL: none may. */
+void held_set_part(struct client_inode *inode, const struct client_file *file);
 /* The file is open for reading and writing now: pages are good only under the write lease. */
 void held_mixes(struct client_file *file);
 /* A file is closed. was_mixed: it was the last one open for reading and writing. Give back the

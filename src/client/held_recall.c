@@ -131,7 +131,7 @@ static may_yield bool drain(struct client_inode *inode, bool writer, uint64_t de
         const bool can_shed = held->writer == CLIENT_WRITES_ALONE && !PLANT(CLIENT_SHED_OUTLASTS);
         const bool sheds = held->sheds > 0 && (!writer || can_shed);
         const bool busy = writer ? held->users > (stuck ? held->lent : 0) : held->lent > 0;
-        const bool in_parts = writer && held_awaits_part(inode) && (early || !held->doubts_part);
+        const bool in_parts = writer && held_awaits_part(inode);
         if (!busy && !sheds && !latched && !in_parts) /* H5, H16, H18, H20, H29 */
             return true;
         if ((latched || in_parts) && inode->client->latched)
@@ -157,7 +157,8 @@ static may_yield int give_up(struct client_inode *inode, bool writer, bool quiet
     held->pages = held->pages && writer && !held_stores_unseen(inode);
     if (writer && !PLANT(CLIENT_WRITER_KEPT)) /* H9 */
         held->writer = CLIENT_READS_ONLY;
-    held->part_of = writer ? NULL : held->part_of;
+    if (writer)
+        held_set_part(inode, NULL);
     held->ends++;
     int result = quiet ? client_inode_flush(inode) : 0;
     held->ends--;

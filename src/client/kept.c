@@ -703,6 +703,11 @@ void client_file_opened(const struct client_file *file, struct client_opened *re
     };
 }
 
+void client_file_keep(struct client_file *file, struct client_opened *row)
+{
+    file->row = row;
+}
+
 struct client_file *client_file_restore(struct client *client, const struct client_opened *opened)
 {
     const struct meta_call answer = {
@@ -720,7 +725,7 @@ struct client_file *client_file_restore(struct client *client, const struct clie
     client_flush_ahead(client, SNAPSHOT_FLUSHED_NS); /* the last process may have been told to */
     lockers_of_file(file);
     inode->restored = true;
-    held_inherit(file);
+    held_inherit(file, opened->in_parts);
     if (opened->use != CLIENT_USE_UNSAID)
         client_file_use(file, opened->use);
     waitq_wake_all(&client->lost_wait);

@@ -264,17 +264,40 @@ static void latch_body(void)
     CHECK(recalled == 0);
 }
 
-/* H30 in held.c: so may the lease of a file whose append may go on. No server has said which. */
+static may_yield void append_part(struct client_file *file, bool more)
+{
+    struct buf *buf = buf_new(1);
+    buf->data[0] = 'a';
+    CHECK(client_append(file, (struct buf_slice){buf, 0, 1}, more) == 0);
+    buf_put(buf);
+}
+
+/* How long does a recall wait in the next process? No server has answered that yet. */
+static may_yield uint64_t inherited_wait_ns(const struct client_opened *row)
+{
+    struct client_file *restored = client_file_restore(next_client(), row);
+    const uint64_t began_ns = env_now_ns();
+    fake_recall_writer(restored->client, row->ino);
+    return env_now_ns() - began_ns;
+}
+
+/* H30 in held.c. The file was not opened to append. */
 static void inherited_part_body(void)
 {
-    struct client_opened opened;
-    client_file_opened(create(next_client(), "file"), &opened);
-    opened.access |= META_WRITES | META_APPENDS;
-    struct client_file *restored = client_file_restore(next_client(), &opened);
-    const uint64_t began_ns = env_now_ns();
-    fake_recall_writer(restored->client, opened.ino);
-    const uint64_t waited_ns = env_now_ns() - began_ns;
-    CHECK(waited_ns >= 100 * NS_PER_MS && waited_ns < 500 * NS_PER_MS);
+    static struct client_opened row;
+    struct client_file *file = create(next_client(), "file");
+    client_file_opened(file, &row);
+    client_file_keep(file, &row);
+    append_part(file, true);
+    const struct client_opened between = row;
+    append_part(file, false);
+    const struct client_opened after = row;
+    append_part(file, true);
+    fake_recall_writer(file->client, row.ino);
+    const struct client_opened recalled_row = row; /* the next lease may be a shared one */
+    CHECK(inherited_wait_ns(&between) > 4 * NS_PER_S);
+    CHECK(inherited_wait_ns(&after) < 100 * NS_PER_MS);
+    CHECK(inherited_wait_ns(&recalled_row) < 100 * NS_PER_MS);
 }
 
 /* One process takes a call for its first try, and the next one for its second. */

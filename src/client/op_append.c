@@ -8,11 +8,14 @@
 
 #include "base/assert.h"
 
-static may_yield int append_inode(struct client_inode *inode, struct buf_slice data)
+static may_yield int append_inode(struct client_file *file, struct buf_slice data, bool more)
 {
+    struct client_inode *inode = file->inode;
     int result = held_take_writer(inode, true);
     if (result < 0)
         return result;
+    if (more)
+        held_set_part(inode, file); /* H30 in held.c */
     result = held_take_room(inode, MAX(inode->attr.size, inode->behind.end) + data.bytes);
     if (result < 0) {
         held_give(inode);
@@ -46,7 +49,7 @@ void client_append_ended(struct client *client, uint64_t ino)
     struct client_inode *inode = client_inode_find(client, ino);
     if (!inode)
         return;
-    inode->held.part_of = NULL;
+    held_set_part(inode, NULL);
     inode->held.parts_ended = inode->held.write_count;
     waitq_wake_all(&inode->held.wait);
 }
@@ -88,13 +91,12 @@ int client_append(struct client_file *file, struct buf_slice data, bool more)
         result = queued;
     if (result == 0) {
         do /* again, if the lease was taken from us meanwhile: the end may be another one */
-            result = append_inode(inode, data);
+            result = append_inode(file, data, more);
         while (result == -ERR_REVOKED || result == -ERR_TRUNCATED);
     }
     /* H29 in held_recall.c. A yield after held_give would let a recall end before this. */
     const bool goes_on = more && result >= 0 && write.number > inode->held.parts_ended;
-    inode->held.part_of = goes_on ? file : NULL;
-    inode->held.part_ns = env_now_ns();
+    held_set_part(inode, goes_on ? file : NULL);
     client_change_end(&change);
     fiber_mutex_unlock(&inode->append_lock);
     held_write_ends(inode, &write);

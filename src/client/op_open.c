@@ -477,8 +477,6 @@ static may_yield void register_again(struct client_file *file)
     meta_call_fini(&meta);
     if (result == 0 && pages && (meta.rep.attr.change != change || meta.call.cold_starts != life))
         fiber_spawn("client-outdated", outdated_fiber, client_inode_get(file->inode));
-    if (result == 0 && file->inode->held.doubts_part)
-        held_check_part(file->inode, &meta.rep.attr);
     if (result == 0)
         file_place(file, &meta);
     else

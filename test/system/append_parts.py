@@ -48,6 +48,13 @@ def submit(fd, buffers):
     return struct.unpack("4q", event)[2]
 
 
+def by_flag(fd, buffers):
+    """With RWF_APPEND, by a descriptor that was not opened to append."""
+    plain = os.open(f"/proc/self/fd/{fd}", os.O_WRONLY)
+    os.close(fd)
+    return os.pwritev(plain, buffers, 0, os.RWF_APPEND)
+
+
 def append_records(path, letter, buffers, size, count):
     fd, record = open_log(path), [buffer_of(letter, size) for _ in range(buffers)]
     return all(os.writev(fd, record) == buffers * size for _ in range(count))
@@ -318,6 +325,7 @@ def test():
                         lambda: replace_daemon(demo, demo.keeper_pid(), signal.SIGUSR2)):
             for when in "before", "after":
                 stalled([f"{demo.mnt}/log", f"{other}/log"], slow, os.writev, 1, 2 << 20, **{when: replace})
+            stalled([f"{demo.mnt}/log", f"{other}/log"], slow, by_flag, 1, 2 << 20, before=replace)
         killed_mount(demo, other, slow)
         if plain:
             locked_root(plain[0], other, slow)

@@ -273,7 +273,9 @@ void fuse_keep_file(const struct fuse_handles *handles, uint64_t unique,
         return;
     struct keep_file *row = &memory->files[number];
     assert(!row->is_open);
-    client_file_opened(fuse_handle_find(handles, open->fh), &row->opened);
+    struct client_file *file = fuse_handle_find(handles, open->fh);
+    client_file_opened(file, &row->opened);
+    client_file_keep(file, &row->opened);
     row->generation = (uint32_t)(open->fh >> 32);
     row->unique = unique;
     row->open_flags = open->open_flags;

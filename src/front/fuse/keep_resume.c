@@ -19,14 +19,14 @@
 /* The handle table as it was. Returns how many files are open. */
 static uint32_t files_restore(struct fuse_front *front)
 {
-    const struct keep_memory *memory = front->options.keep->memory;
+    struct keep_memory *memory = front->options.keep->memory;
     struct fuse_handles *handles = &front->handles;
     uint32_t count = 0;
     assert(handles->room == 0 && memory->files_top <= KEEP_FILES);
     handles->room = memory->files_top;
     handles->rows = mem_zalloc(MAX(handles->room, 1u) * sizeof handles->rows[0]);
     for (uint32_t number = handles->room; number-- > 0;) {
-        const struct keep_file *kept = &memory->files[number];
+        struct keep_file *kept = &memory->files[number];
         struct fuse_handle *row = &handles->rows[number];
         row->generation = kept->generation;
         if (!kept->is_open) {
@@ -37,6 +37,7 @@ static uint32_t files_restore(struct fuse_front *front)
         row->direct = kept->open_flags & FOPEN_DIRECT_IO;
         row->sync = kept->sync;
         row->file = client_file_restore(front->client, &kept->opened);
+        client_file_keep(row->file, &kept->opened);
         if (client_file_access(row->file) & META_WRITES)
             client_latch(front->client, kept->opened.ino, true); /* latch.c */
         if (kept->unique == KEEP_PIN)
