@@ -277,8 +277,8 @@ static int store_size(void *context, const struct fuse_notify_store_out *what)
     assert(what->offset % PAGE + what->size <= PAGE);
     if (what->offset + what->size > inode->size)
         grow(context, inode, what->offset + what->size);
-    const struct page *page = inode->pages[what->offset / PAGE];
-    return page && page->locked;
+    const uint64_t index = what->offset / PAGE;
+    return index < KERNEL_PAGES && inode->pages[index] && inode->pages[index]->locked;
 }
 
 static int store(void *context, const struct fuse_notify_store_out *what, const uint8_t *bytes)
@@ -286,6 +286,8 @@ static int store(void *context, const struct fuse_notify_store_out *what, const 
     struct inode *inode = inode_take(context, what->nodeid);
     const uint64_t end = what->offset + what->size;
     const bool is_last = end == inode->size;
+    if (!bytes && what->offset / PAGE == KERNEL_PAGES) /* one more byte (T9 in tail.c) */
+        return -EFAULT;
     struct page *page = page_grab(context, inode, what->offset / PAGE, true);
     if (bytes)
         memcpy(page->bytes + what->offset % PAGE, bytes, what->size);

@@ -5,7 +5,9 @@
 A reader that comes after the writer is opened for direct I/O. Since Linux 6.6 it can map the file all the same, which the
 simulator's kernel cannot.
 """
+import contextlib
 import ctypes
+import errno
 import itertools
 import mmap
 import os
@@ -13,8 +15,8 @@ import signal
 import threading
 
 import cluster
-from cluster import Cluster, check, put, read
-from forks import await_sleep, stopped
+from cluster import Cluster, check, error_of, outcome, put, read, read_text, wait_for
+from forks import state, stopped
 
 SIZE = 3 * mmap.PAGESIZE
 
@@ -95,23 +97,75 @@ def keeps_the_tail(here, there, flags, way, syncs):
     check(read(there)[:200] == b"\3" + b"a" * 99 + b"b" * 100, f"{way}, flags {flags}, msync {syncs}: the other mount's bytes are gone")
 
 
-def writeback_in_truncation(demo, here, there):
-    """The daemon hears of this writeback only after its answer."""
+@contextlib.contextmanager
+def grown_in_page(here, there):
+    """A descriptor, and the address of its mapping. The page is dirty, and has 100 bytes that lie behind the kernel's size."""
     put(here, b"a" * 100)
     fd = os.open(here, os.O_RDWR)
     with mmap.mmap(fd, 100) as mapped:
+        address = ctypes.addressof(ctypes.c_char.from_buffer(mapped))
         os.pwrite(fd, b"a", 0)  # the call does not ask for capabilities first
         write_at(there, b"b" * 100, 100)
         mapped[0] = 1
-        cutter = threading.Thread(target=os.ftruncate, args=(fd, 200))
-        with stopped(demo.mount_pid()):
-            cutter.start()
-            await_sleep(cutter.native_id)
-            write_back(fd, waits=False)
-        cutter.join()
+        yield fd, address
         mapped.flush()
     os.close(fd)
-    check(read(there) == b"\1" + b"a" * 99 + b"b" * 100, "a writeback during ftruncate: the other mount's bytes are gone")
+
+
+def in_thread(work, *arguments):
+    """It waits for the stopped daemon."""
+    thread = threading.Thread(target=work, args=arguments, daemon=True)
+    thread.start()
+    wait_for(lambda: not thread.is_alive() or outcome(state, thread.native_id) == "D" or
+             "request_wait_answer" in str(outcome(read_text, f"/proc/{thread.native_id}/wchan")), 30, "a call", step=0.001)
+    return thread
+
+
+def writeback_in_truncation(demo, here, there, size, stores, kills):
+    """The daemon hears of this writeback only after its answer. A store waits for it, and has the page locked meanwhile."""
+    def cut_and_use():
+        os.ftruncate(fd, size)
+        seen.append(ctypes.string_at(address + 100, 100))
+        ctypes.memset(address + 160, 0, 1)
+
+    seen, case = [], f"a writeback during ftruncate to {size}, store {stores}, kill {kills}"
+    with grown_in_page(here, there) as (fd, address):
+        daemon = demo.mount_pid()
+        with contextlib.suppress(ProcessLookupError), stopped(daemon):
+            threads = [in_thread(cut_and_use)]
+            write_back(fd, waits=False)
+            if stores:
+                threads.append(in_thread(ctypes.memset, address + 150, ord("c"), 1))
+            if kills:
+                os.kill(daemon, signal.SIGKILL)
+        for thread in threads:
+            thread.join()
+    for who, got in ("the mapping", seen[0]), ("the other mount", read(there)[100:200]):
+        zero = b"b" if who == "the mapping" else b"\0"
+        check(got.replace(b"c", b"b") == b"b" * 60 + zero + b"b" * 39, f"{case}: {who} has {got}")
+    check(os.stat(here).st_size == os.stat(there).st_size == size, f"{case}: the size is wrong")
+
+
+def next_daemon_truncates(demo, here, there):
+    """The next daemon serves the READ, and does not know the kernel's size."""
+    with grown_in_page(here, there) as (fd, address):
+        os.kill(demo.mount_pid(), signal.SIGKILL)
+        read(there)  # the page is gone
+        ctypes.memset(address, 2, 1)
+        write_back(fd)
+        ctypes.memset(address, 3, 1)
+        os.ftruncate(fd, 300)
+    check(read(there) == b"\3" + b"a" * 99 + b"b" * 100 + bytes(100), "ftruncate at the next daemon: the other mount's bytes are gone")
+
+
+def truncation_fails(here, there):
+    """The kernel has the greater size by then."""
+    with grown_in_page(here, there) as (fd, address):
+        write_back(fd)
+        ctypes.memset(address, 2, 1)
+        check(error_of(lambda: os.ftruncate(fd, 1 << 62)) == errno.EFBIG, "ftruncate has not failed")
+        ctypes.memset(address, 3, 1)
+    check(read(there) == b"\3" + b"a" * 99 + b"b" * 100, "an ftruncate that fails: the other mount's bytes are gone")
 
 
 def next_daemon_seeks(demo, other):
@@ -144,7 +198,10 @@ def test():
             writer_leaves(f"{demo.mnt}/{number}", f"{other}/{number}", mode)
         for number, case in enumerate(itertools.product((0, os.O_DIRECT), GROWING, (True, False))):
             keeps_the_tail(f"{demo.mnt}/tail{number}", f"{other}/tail{number}", *case)
-        writeback_in_truncation(demo, f"{demo.mnt}/during", f"{other}/during")
+        for number, case in enumerate(itertools.product((200, 300), (False, True), (False, True))):
+            writeback_in_truncation(demo, f"{demo.mnt}/during{number}", f"{other}/during{number}", *case)
+        next_daemon_truncates(demo, f"{demo.mnt}/next", f"{other}/next")
+        truncation_fails(f"{demo.mnt}/fails", f"{other}/fails")
         next_daemon_seeks(demo, other)
 
 

@@ -12,6 +12,7 @@ struct fuse_handle {
     bool direct;              /* open with FOPEN_DIRECT_IO, */
     bool sync;                /* with O_DSYNC */
     bool writes_plainly;      /* the descriptor can write, and neither appends nor syncs */
+    bool is_sized;            /* G7 in sizes.c is done */
     uint32_t generation;
     uint32_t next_free;
 };

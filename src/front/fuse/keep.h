@@ -9,6 +9,7 @@
 #include "client/past.h"
 #include "front/fuse/fuse_internal.h"
 #include "front/fuse/metrics.h"
+#include "front/fuse/tail.h"
 
 enum {
     KEEP_LARGE_COUNT = 512, /* buffers that hold any request, */
@@ -22,7 +23,7 @@ enum {
     KEEP_CLOSED = 1024,   /* more than a client has to tell, unless a group is silent */
     KEEP_CRASHES_MAX = 3, /* then a request is answered with EIO */
     KEEP_WRITTEN = 4096,  /* above all errors */
-    KEEP_VERSION = 24,    /* of these structs: +1 with each change of a field */
+    KEEP_VERSION = 25,    /* of these structs: +1 with each change of a field */
 };
 
 enum keep_state {
@@ -90,6 +91,7 @@ struct keep_memory {
     struct client_kept client;
     struct kept_pasts pasts;
     struct fuse_acls acls;
+    struct fuse_spares spares;
     struct client_opened closed[KEEP_CLOSED]; /* the last ones, in a ring */
     struct keep_request requests[KEEP_REQUESTS];
     struct keep_file files[KEEP_FILES];

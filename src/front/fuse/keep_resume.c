@@ -55,6 +55,7 @@ static may_yield void pages_fiber(void *arg)
 {
     struct fuse_front *front = arg;
     const struct keep_memory *memory = front->options.keep->memory;
+    const uint64_t mark = fuse_tail_mark(front);
     for (uint32_t number = 0; number < memory->files_top; number++) {
         const struct keep_file *file = &memory->files[number];
         const uint64_t ino = file->opened.ino;
@@ -66,6 +67,7 @@ static may_yield void pages_fiber(void *arg)
         }
     }
     client_all_pages_dropped(front->client); /* the others have none, or were closed */
+    fuse_tail_dropped(front, 0, mark);
 }
 
 /* The servers may not know yet of the last closed files (M5). */

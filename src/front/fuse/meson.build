@@ -10,7 +10,8 @@ foreach name, file : {'front-fuse': 'fuse_test.c', 'front-fuse-caller': 'caller_
     'front-fuse-feature': 'feature_test.c', 'front-fuse-metrics': 'metrics_test.c', 'front-fuse-pins': 'pins_test.c',
     'front-fuse-open': 'open_test.c', 'front-fuse-notify': 'notify_test.c', 'front-fuse-share': 'share_test.c',
     'front-fuse-deputy': 'deputy_test.c', 'front-fuse-sure': 'sure_test.c', 'front-fuse-valid': 'valid_test.c',
-    'front-fuse-moved': 'moved_test.c', 'front-fuse-append': 'append_test.c'}
+    'front-fuse-moved': 'moved_test.c', 'front-fuse-append': 'append_test.c',
+    'front-fuse-seek': 'seek_test.c'}
   test(name, executable(name.underscorify() + '_test', files(file), include_directories: inc,
     link_with: [fake_server, front_fuse_lib, client_lib, net_lib, map_lib, env_lib, format_lib, base_lib],
     dependencies: [scenes, cmocka]), suite: 'unit')

@@ -41,7 +41,6 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/plant.h"
-#include "base/zero.h"
 #include "front/fuse/changed.h"
 #include "front/fuse/patience.h"
 #include "front/fuse/share.h"
@@ -406,18 +405,16 @@ struct probe {
     struct list link; /* in front->probes, until the answer */
     uint64_t unique;
     bool has_page;
-    bool is_zero; /* all bytes that came */
     struct waitq wait;
 };
 
-static may_yield struct probe retrieve(struct fuse_request *request, uint64_t ino, uint64_t offset,
-                                       uint32_t bytes)
+bool fuse_has_page(struct fuse_request *request, uint64_t ino, uint64_t offset)
 {
     struct fuse_front *front = request->front;
     front->last_probe = MAX(front->last_probe + 1, env_now_ns()); /* not of an earlier daemon */
     struct probe probe = {.unique = PROBE_UNIQUE + 2 * front->last_probe};
     struct fuse_notify_retrieve_out what = {
-        .notify_unique = probe.unique, .nodeid = ino, .offset = offset, .size = bytes};
+        .notify_unique = probe.unique, .nodeid = ino, .offset = offset, .size = 1};
     struct fuse_out_header head = {.len = sizeof head + sizeof what, .error = FUSE_NOTIFY_RETRIEVE};
     const struct iovec parts[2] = {{&head, sizeof head}, {&what, sizeof what}};
     waitq_init(&probe.wait);
@@ -430,17 +427,7 @@ static may_yield struct probe retrieve(struct fuse_request *request, uint64_t in
         continue;
     fuse_serving_resumes(front);
     list_remove(&probe.link);
-    return probe;
-}
-
-bool fuse_has_page(struct fuse_request *request, uint64_t ino, uint64_t offset)
-{
-    return retrieve(request, ino, offset, 1).has_page;
-}
-
-bool fuse_has_zeroes(struct fuse_request *request, uint64_t offset, uint32_t bytes)
-{
-    return retrieve(request, request->head.nodeid, offset, bytes).is_zero;
+    return probe.has_page;
 }
 
 bool fuse_await_page(struct fuse_request *request, uint64_t offset, uint64_t wait_ns)
@@ -480,9 +467,7 @@ int fuse_op_notify_reply(struct fuse_request *request)
     list_for_each_safe (probe, after, &request->front->probes, link) {
         if (probe->unique != request->head.unique)
             continue;
-        const uint8_t *bytes = reader_take(&request->args, in.size);
         probe->has_page = in.size > 0;
-        probe->is_zero = probe->has_page && bytes && is_all_zero(bytes, in.size);
         list_remove(&probe->link);
         waitq_wake_all(&probe->wait);
     }

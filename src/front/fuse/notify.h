@@ -42,8 +42,6 @@ may_yield bool fuse_knows_inode(struct fuse_front *front, uint64_t ino);
 may_yield void fuse_prune(struct fuse_front *front, const uint64_t *inos, uint32_t count);
 /* Has the kernel the page at this offset, valid and within its size? That waits for no lock. */
 may_yield bool fuse_has_page(struct fuse_request *request, uint64_t ino, uint64_t offset);
-/* The same for the request's file, and are these bytes of the page all zero? */
-may_yield bool fuse_has_zeroes(struct fuse_request *request, uint64_t offset, uint32_t bytes);
 /* Wait until nobody has that page of the request's file locked. False: the kernel has waited for it
  * for wait_ns. The page lies within the kernel's size. */
 may_yield bool fuse_await_page(struct fuse_request *request, uint64_t offset, uint64_t wait_ns);

@@ -75,28 +75,24 @@ static may_yield void tell_attr(struct fuse_request *request, bool by_file,
 /* T1 and T6 in tail.c. Who had the lock before may have changed the file, and others may cut it
  * again during a visit. 1: give the lock back, and begin anew. If the kernel has lost the name of
  * V5 in visit.c, the visit may wait for an unlink in the root, and that for our lock.
- * A visit brings no size that may be larger than the kernel's. A new daemon does not know that one.
- * So the size is told as a growth first, and then as a cut. */
+ * A visit brings no size beyond the row's (G4 in sizes.c). So the size is told as a growth first,
+ * and then as a cut. */
 static may_yield int tell_guarded(struct fuse_request *request, bool by_file, bool may_give_way,
                                   struct wire_attr *ret_attr)
 {
     const uint64_t end_ns = request->patience.until_ns;
     int result = ask_attr(request, by_file, ret_attr);
-    bool has_grown = false;
     while (result == 0 && fuse_tail_shrinks(request->front, ret_attr)) {
+        if (fuse_tail_grows(request->front, ret_attr))
+            (void)fuse_tell_size(request, ret_attr); /* tell_attr sees to the rights */
         const int visited = fuse_bring_cut(request->front, ret_attr->ino);
         if (end_ns && env_now_ns() >= end_ns)
             return -EIO;
         if (visited == -ERR_TIMED_OUT && may_give_way)
             return 1;
         result = ask_attr(request, by_file, ret_attr);
-        const bool grows = result == 0 && fuse_tail_grows(request->front, ret_attr);
-        if (visited < 0 || (grows && has_grown)) /* another mount may append for ever */
+        if (visited < 0)
             break;
-        if (grows) {
-            has_grown = true;
-            (void)fuse_tell_size(request, ret_attr); /* tell_attr sees to the rights */
-        }
     }
     if (result == 0)
         tell_attr(request, by_file, ret_attr);
@@ -153,13 +149,18 @@ static may_yield int get_attr(struct fuse_request *request, bool by_file,
     return 0;
 }
 
-static may_yield int get_attr_by_file(struct fuse_request *request, struct wire_attr *ret_attr)
+static may_yield int get_attr_by_file(struct fuse_request *request, uint64_t fh,
+                                      struct wire_attr *ret_attr)
 {
-    enum { SEEK_TRIES = 8 }; /* another mount may append for ever */
-    int result = get_attr(request, true, ret_attr);
-    for (uint32_t tries = 0; result == 0 && tries < SEEK_TRIES && fuse_tell_cut(request); tries++)
-        result = get_attr(request, true, ret_attr);
-    return result;
+    for (;;) {
+        int result = get_attr(request, true, ret_attr);
+        if (result == 0)
+            result = fuse_finds_cut(request, fh) ? 1 : fuse_tell_cut(request);
+        if (result <= 0)
+            return result;
+        if (request->replied || client_is_due(request->patience.until_ns))
+            return -EIO;
+    }
 }
 
 /* The kernel asks for a directory's rights before each change in it, as it does for stat(2). */
@@ -178,7 +179,7 @@ int fuse_op_getattr(struct fuse_request *request)
     request->cred.echoes = needs_rights_only(request);
     int result = fuse_take(request, &in, sizeof in);
     if (result == 0)
-        result = in.getattr_flags & FUSE_GETATTR_FH ? get_attr_by_file(request, &attr)
+        result = in.getattr_flags & FUSE_GETATTR_FH ? get_attr_by_file(request, in.fh, &attr)
                                                     : get_attr(request, false, &attr);
     if (result < 0)
         return result;
@@ -334,41 +335,46 @@ static int set_remains(const struct fuse_request *request, const struct client_s
     return 0;
 }
 
-/* Questions wait until the pages are gone. result: of the verb; out counts only if that is 0. */
-static may_yield int reply_and_drop(struct fuse_request *request, int result,
-                                    const struct fuse_attr_out *out)
+/* valid: what was set. It begins the drop if the pages have to go after the answer. The kernel may
+ * have another answer already, and keeps the size that it was told then. */
+static may_yield int reply_set(struct fuse_request *request, bool cuts, uint32_t valid,
+                               struct wire_attr *attr, struct fuse_drop *drop)
 {
-    struct fuse_drop drop;
-    fuse_drop_begins(request->front, &drop, request->head.nodeid);
-    if (!request->replied)
-        result =
-            result < 0 ? fuse_reply_error(request, result) : fuse_reply(request, out, sizeof *out);
-    fuse_forget_pages(request, request->head.nodeid, 0, 0);
-    fuse_drop_ends(request->front, &drop);
+    struct fuse_front *front = request->front;
+    struct fuse_attr_out out;
+    const bool drops = cuts && fuse_tail_after_cut(request, attr);
+    if (!cuts)
+        fuse_tail_secure(request, attr, 0);
+    const uint64_t told = fuse_kernel_size(front, attr->ino);
+    fuse_use_once(attr);
+    fuse_rights_set(request, valid, attr);
+    fuse_note_size(front, attr);
+    fuse_attr_out_encode(request, attr, &out);
+    if (drops && list_empty(&drop->link))
+        fuse_drop_begins(front, drop, attr->ino);
+    const int result = request->replied ? -ERR_CANCELED : fuse_reply(request, &out, sizeof out);
+    if (result < 0)
+        fuse_note_end(front, attr->ino, told);
     return result;
 }
 
-/* valid: what was set. drops: the pages have to go after the answer. */
-static may_yield int reply_set(struct fuse_request *request, bool cuts, uint32_t valid,
-                               struct wire_attr *attr, bool drops)
+/* Questions wait until the pages are gone. mark: from before the answer. */
+static may_yield int drop_after_answer(struct fuse_request *request, int result,
+                                       struct fuse_drop *drop, uint64_t mark)
 {
-    struct fuse_attr_out out;
-    if (cuts)
-        drops |= fuse_tail_after_cut(request, attr);
-    else
-        fuse_tail_secure(request, attr, 0);
-    fuse_use_once(attr);
-    fuse_rights_set(request, valid, attr);
-    fuse_note_size(request->front, attr);
-    fuse_attr_out_encode(request, attr, &out);
-    return drops ? reply_and_drop(request, 0, &out) : fuse_reply(request, &out, sizeof out);
+    if (!request->replied)
+        result = fuse_reply_error(request, result);
+    fuse_forget_pages(request, drop->ino, 0, 0);
+    fuse_tail_dropped(request->front, drop->ino, mark);
+    fuse_drop_ends(request->front, drop);
+    return result;
 }
 
 int fuse_op_setattr(struct fuse_request *request)
 {
     struct fuse_setattr_in in;
     struct client_setattr set;
-    struct fuse_passage tail;
+    struct fuse_drop drop;
     struct wire_attr attr;
     int result = fuse_take(request, &in, sizeof in);
     if (result < 0)
@@ -385,21 +391,18 @@ int fuse_op_setattr(struct fuse_request *request)
     if ((set.valid & (META_SET_MTIME | META_SET_SIZE)) == META_SET_MTIME &&
         client_stores_alone(request->front->client, request->head.nodeid))
         fuse_forget_pages(request, request->head.nodeid, 0, 0);
-    list_init(&tail.link);
-    result = in.valid & FATTR_SIZE ? fuse_tail_before_cut(request, in.size, &tail) : 0;
+    list_init(&drop.link);
+    result = in.valid & FATTR_SIZE ? fuse_tail_before_cut(request, &drop) : 0;
     fuse_forget_attr(request, request->head.nodeid); /* other mounts may see the new ones first */
     if (result == 0)
         result = set_attr(request, &set, &attr);
     fuse_again_end(request);
     if (result == -ESTALE)
         result = set_remains(request, &set, &attr);
-    const bool drops = !list_empty(&tail.link);
+    const uint64_t mark = fuse_tail_mark(request->front);
     if (result == 0 && !request->replied) /* W2 in patience.c */
-        result = reply_set(request, in.valid & FATTR_SIZE, set.valid, &attr, drops);
-    else if (drops)
-        result = reply_and_drop(request, result, NULL);
-    fuse_passage_end(request->front, &tail);
-    return result;
+        result = reply_set(request, in.valid & FATTR_SIZE, set.valid, &attr, &drop);
+    return list_empty(&drop.link) ? result : drop_after_answer(request, result, &drop, mark);
 }
 
 static struct fuse_statfs_out figures_of(const struct wire_statfs *statfs, uint64_t inodes)

@@ -159,7 +159,8 @@ int fuse_op_read(struct fuse_request *request)
             fuse_note_short(request->front, file, in.offset + data.bytes);
         if (!(in.read_flags & FUSE_READ_LOCKOWNER) && client_file_is_mixed(file))
             fuse_growth_show(request, in.offset + data.bytes);
-        fuse_tail_read(request, &in);
+        if (!(in.read_flags & FUSE_READ_LOCKOWNER))
+            fuse_tail_filled(request, in.offset, in.size);
         result = fuse_reply_data(request, &data);
         client_data_fini(&data);
     }
@@ -345,6 +346,8 @@ static may_yield int serve_write(struct fuse_request *request, struct client_fil
     /* Before any drop: it may wait for a read that needs our lease (H5 of client/held_pages.c). */
     struct client_inode *pages = client_pages_use(file);
     fuse_tail_mend(request, &in, zeroed);
+    if (by_pages && written)
+        fuse_tail_filled(request, in.offset, in.size);
     if (misplaced)
         drop_misplaced(request, &in);
     const bool doubts = by_pages && written && !misplaced && fuse_passage_mend(request, passage);

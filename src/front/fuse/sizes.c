@@ -25,6 +25,7 @@
  * answer. But lseek(SEEK_END) would give the old end. So before the first one after a cut, a visit
  * brings the size (visit.c), again and again until the kernel had nothing to forget meanwhile.
  * The first visit does not count: a late answer with the old size may make the kernel drop it.
+ * If no visit comes, the lseek fails.
  * If programs write the file through pages, every question brings it so (T6 in tail.c).
  *
  * Invariants. A store may be on its way for any time, and makes the file longer when it arrives.
@@ -39,13 +40,15 @@
  *     so no old one is in the way of the growth.
  * G6. A growth drops the old pages before it sends its size. Nothing else sends a size meanwhile,
  *     except a READ of G5 and a verb that has the inode's lock.
+ * G7. A new row does not know what the kernel had before, and its answer may be dropped. So a visit
+ *     looks at the kernel's size once, at the first question by an open file.
  *
  * Crash. The next daemon has no rows of sizes, and other files may displace a row. The client then
  * says whether an open file may have been cut (K7 in client/known.c).
  *
- * Limits. That lseek may give the old end if its answer is dropped, and no visit has succeeded
- * within VISIT_NS or SEEK_TRIES (op_attr.c), or /proc does not show the call. A cut is missed if
- * the file had no row and was not open. Without a visit, one check of rights may go by old ones.
+ * Limits. That lseek may give the old end if its answer is dropped, and no visit is possible, or
+ * /proc does not show the call. G7 gives up if its visit waits for the lock of the root.
+ * Without a visit, one check of rights may go by old ones.
  * So it may if the file had no row. All checks do while a write that makes the file longer stands
  * still, if the lock was not awaited (T5 in tail.c): the kernel drops the visit's answer, too.
  *
@@ -62,6 +65,7 @@
 #include "front/fuse/visit.h"
 
 #define ASKED_NS NS_PER_MS /* a request was sent so long before we read it, at most */
+#define PEEK_NS  (20 * NS_PER_MS)
 
 enum { SIZE_WAYS = 16 };
 
@@ -99,7 +103,7 @@ static may_yield void size_set(struct fuse_front *front, struct fuse_size size)
     size.lowered = row->lowered + (row->ino == size.ino && size.size < row->size);
     if (row->ino == size.ino && size.size >= row->size)
         size.growth = row->growth;
-    size.zeroed = row->ino == size.ino ? row->zeroed : 0;
+    size.is_sure = size.set || (row->ino == size.ino && row->is_sure);
     size.visited = row->ino == size.ino ? row->visited : 0;
     size.rights_ns = row->ino == size.ino ? row->rights_ns : 0;
     size.serial = ++front->sizes_set;
@@ -134,10 +138,35 @@ void fuse_note_written(struct fuse_front *front, uint64_t ino, uint64_t end)
     fuse_note_end(front, ino, end);
 }
 
-uint64_t *fuse_size_zeroed(struct fuse_front *front, uint64_t ino)
+bool fuse_has_size(struct fuse_front *front, uint64_t ino)
 {
-    struct fuse_size *size = size_row(front, ino);
-    return size->ino == ino ? &size->zeroed : NULL;
+    return size_row(front, ino)->ino == ino;
+}
+
+/* Who has the lock of the root may wait for the asker (V5 in visit.c). */
+static may_yield bool is_shut_out(struct fuse_front *front, uint64_t ino)
+{
+    uint64_t size;
+    return fuse_visit_handle(front, ino, env_now_ns() + VISIT_NS) == -EOPNOTSUPP &&
+           fuse_visit_peek(front, ino, env_now_ns() + VISIT_NS, &size) == -ERR_TIMED_OUT;
+}
+
+int fuse_learn_size(struct fuse_request *request)
+{
+    struct fuse_front *front = request->front;
+    const uint64_t ino = request->head.nodeid;
+    uint64_t size;
+    int result;
+    while ((result = fuse_visit_peek(front, ino, env_now_ns() + VISIT_NS, &size)) ==
+           -ERR_TIMED_OUT) {
+        if (request->replied || client_is_due(request->patience.until_ns) ||
+            is_shut_out(front, ino))
+            return -EIO;
+    }
+    const bool cut = client_has_shrunk(front->client, ino);
+    if (result == 0)
+        size_set(front, (struct fuse_size){.ino = ino, .size = size, .cut = cut});
+    return 0;
 }
 
 bool fuse_size_is_set(struct fuse_front *front, uint64_t ino)
@@ -442,11 +471,39 @@ static bool lacks_cut(struct fuse_front *front, uint64_t ino)
     return size->ino == ino && size->cut;
 }
 
-bool fuse_tell_cut(struct fuse_request *request)
+int fuse_tell_cut(struct fuse_request *request)
 {
     struct fuse_front *front = request->front;
     const uint64_t ino = request->head.nodeid;
     if (!lacks_cut(front, ino) || fuse_caller_lock(request, true) != FUSE_HAS_LOCK)
+        return 0;
+    if (fuse_bring_cut(front, ino) == -ERR_TIMED_OUT && is_shut_out(front, ino))
+        return -EIO;
+    return lacks_cut(front, ino);
+}
+
+/* G7. A visit that may wait for the asker is no reason to fail: the file was hardly ever cut. */
+bool fuse_finds_cut(struct fuse_request *request, uint64_t fh)
+{
+    struct fuse_front *front = request->front;
+    const uint64_t ino = request->head.nodeid;
+    struct fuse_handle *handle = fuse_handle_row(&front->handles, fh);
+    struct fuse_size *size = size_row(front, ino);
+    uint64_t seen = 0;
+    if (!handle || handle->is_sized || size->ino != ino)
         return false;
-    return fuse_bring_cut(front, ino) == 0 && lacks_cut(front, ino);
+    handle->is_sized = size->is_sure || size->cut;
+    if (handle->is_sized)
+        return false;
+    const int result = fuse_visit_peek(front, ino, env_now_ns() + PEEK_NS, &seen);
+    const bool is_late = result == -ERR_TIMED_OUT;
+    if (is_late && (fuse_caller_lock(request, true) != FUSE_HAS_LOCK ||
+                    fuse_visit_handle(front, ino, env_now_ns() + PEEK_NS) == -EOPNOTSUPP))
+        return false;
+    if (size->ino != ino)
+        return true;
+    size->is_sure = true;
+    if (is_late || seen > size->size)
+        size->cut = size->unseen = true;
+    return size->cut;
 }

@@ -25,12 +25,12 @@ struct fuse_size {
     uint64_t rights;    /* a hash of the mode and the owners that it surely has; 0: not known */
     uint64_t visited;   /* the same hash, of the last visit */
     uint64_t rights_ns; /* when an answer has brought them that a recall must not overtake; or 0 */
-    uint64_t zeroed;    /* a writeback has zeroed the rest of its page from here on; 0: none has */
     struct fuse_growth growth;
     uint32_t lowered; /* how often the size has become smaller */
     bool cut;         /* the kernel may still take the file for longer */
     bool unseen;      /* no visit or write has shown that it has the smaller size (short_read.c) */
     bool missed;      /* it may have dropped the answer that made the file longer */
+    bool is_sure;     /* a cut before the row was made cannot have been missed (G7) */
     bool set;         /* by an answer that the kernel takes in any case, and at any later time */
 };
 
@@ -44,8 +44,11 @@ void fuse_note_written(struct fuse_front *front, uint64_t ino, uint64_t end);
 uint64_t fuse_kernel_size(struct fuse_front *front, uint64_t ino);
 /* The same, without a growth that is under way. */
 uint64_t fuse_sure_size(struct fuse_front *front, uint64_t ino);
-/* The field `zeroed` of the file's row (T9 in tail.c). NULL: the file has no row. */
-uint64_t *fuse_size_zeroed(struct fuse_front *front, uint64_t ino);
+/* Has the file a row? */
+bool fuse_has_size(struct fuse_front *front, uint64_t ino);
+/* For a truncation, which keeps the kernel's size as it is: a visit makes the row, if one is
+ * possible. -EIO: it does not come. */
+may_yield must_check int fuse_learn_size(struct fuse_request *request);
 /* Was the last size that of fuse_note_size? The thread that has asked may still set it. */
 bool fuse_size_is_set(struct fuse_front *front, uint64_t ino);
 /* A READ has found the end of the file here. The kernel may take that for its size. */
@@ -81,10 +84,12 @@ may_yield void fuse_tell_size_and_rights(struct fuse_request *request,
                                          const struct wire_attr *attr);
 /* Before a recall has the kernel forget the file. */
 may_yield void fuse_await_new_rights(struct fuse_front *front, uint64_t ino);
-/* Before the answer to a question by an open file. If an lseek asks, and the kernel may have missed
- * that the file was cut, it is told the size in another way. True: that has failed because the
- * size has changed meanwhile, so the caller asks anew. */
-may_yield must_check bool fuse_tell_cut(struct fuse_request *request);
+/* Before the answer to a question by an open file. True: the kernel may lack a cut from before the
+ * row (G7), so the caller asks anew. */
+may_yield must_check bool fuse_finds_cut(struct fuse_request *request, uint64_t fh);
+/* After that. If an lseek asks, and the kernel may have missed that the file was cut, it is told
+ * the size in another way. 1: that has failed, so the caller asks anew. -EIO: no visit can come. */
+may_yield must_check int fuse_tell_cut(struct fuse_request *request);
 /* May the kernel take the file for longer than this? */
 bool fuse_is_cut(struct fuse_front *front, const struct wire_attr *attr);
 /* While the inode is locked, a visit tells the kernel the size. Answers about the inode wait for

@@ -39,20 +39,25 @@
  *     would undo a later size. So it counts as a writer until the size has changed.
  * T8. A writeback zeroes the last page behind the kernel's size, too. So T2 also holds for direct
  *     writes beside a mapping. A truncation cannot drop that page, so an FSYNC does.
- * T9. The kernel also writes back without an FSYNC. So if a truncation makes its size grow over
- *     such zeroes, the page is dropped after the answer. Until then writebacks leave them out.
+ * T9. The kernel also writes back without an FSYNC, and unseen during a truncation. So if that
+ *     makes its size grow within a page that it has, the rest of the page is *spared*: writebacks
+ *     leave out its zeroes, and questions wait, until the page is gone. The kernel drops it before
+ *     the call returns, but only if the answer changes its size. So it is told one more byte first,
+ *     if need be.
  * T10. link(2) asks only to check rights, and may have the lock of the root, which a visit needs.
  *     If none comes, its question brings no size. Its LINK does, as in T3 and T7.
  * T11. A writeback makes no file longer. The kernel's size may be from before a cut.
  *
+ * Crash. Spared bytes are noted in the kept memory. The next daemon has no rows of sizes, so a
+ * visit looks at the kernel's size before a truncation.
+ *
  * Limits. After T5, or if no visit is possible, a writer that stands still may zero true bytes.
- * T6 needs a visit. In T9 the kernel may have the new size before the answer, and drops nothing
- * then. A mapping shows the zeroes until our drop, and a zero that is stored among them is lost.
- * If the true size stays, find_zeroes misses zeroes among which a program has stored. The next
- * daemon does not know the kernel's size, so it spares no tail before it has dropped the pages.
+ * T6 needs a visit, and so does T9 for a file without a row. During T9, mappings and splice(2) may
+ * show zeroes behind the old size, and the one more byte.
  *
  * Not here. How the kernel is told a size (sizes.c). */
 #include "front/fuse/tail.h"
+#include "front/fuse/keep.h"
 #include "front/fuse/patience.h"
 
 #include <unistd.h>
@@ -94,6 +99,13 @@ bool fuse_tail_shrinks(struct fuse_front *front, const struct wire_attr *attr)
 bool fuse_tail_withholds(struct fuse_front *front, const struct wire_attr *attr)
 {
     return fuse_tail_grows(front, attr) || fuse_tail_shrinks(front, attr);
+}
+
+/* T1, T6. Under the lock, a greater size is lowered to the row's (G4 in sizes.c). */
+bool fuse_tail_holds_back(struct fuse_front *front, const struct wire_attr *attr, bool is_locked)
+{
+    return is_locked ? fuse_tail_grows(front, attr) && !fuse_has_size(front, attr->ino)
+                     : fuse_tail_withholds(front, attr);
 }
 
 static struct fuse_late *late_row(struct fuse_front *front, uint64_t ino)
@@ -181,17 +193,109 @@ void fuse_tail_mend(struct fuse_request *request, const struct fuse_write_in *in
         fuse_drop_range(request->front, ino, from, to);
 }
 
-/* ---- writebacks (T9) ------------------------------------------------------------------------- */
+/* ---- spared bytes (T9) ----------------------------------------------------------------------- */
 
-/* Write all but the zeroes within the tail. */
-static may_yield int write_around(struct client_file *file, uint64_t offset, struct buf_slice data,
-                                  struct fuse_span tail)
+static struct fuse_spares *spares_of(const struct fuse_front *front)
+{
+    return &front->options.keep->memory->spares;
+}
+
+/* The file's next row from *at on; NULL: there is none. */
+static struct fuse_spare *next_spare(const struct fuse_front *front, uint64_t ino, uint32_t *at)
+{
+    struct fuse_spares *spares = spares_of(front);
+    while (*at < spares->top) {
+        struct fuse_spare *spare = &spares->rows[(*at)++];
+        if (spare->ino == ino)
+            return spare;
+    }
+    return NULL;
+}
+
+static bool has_spare(const struct fuse_front *front, uint64_t ino)
+{
+    return next_spare(front, ino, &(uint32_t){0}) != NULL;
+}
+
+static bool is_spared(const struct fuse_front *front, uint64_t ino, uint64_t offset)
+{
+    const struct fuse_spare *spare;
+    for (uint32_t at = 0; (spare = next_spare(front, ino, &at));) {
+        if (spare->from <= offset && offset < spare->to)
+            return true;
+    }
+    return false;
+}
+
+/* -ENOMEM: no row is free. */
+static int spare_begin(const struct fuse_front *front, uint64_t ino, uint64_t from, uint64_t to)
+{
+    struct fuse_spares *spares = spares_of(front);
+    struct fuse_spare *spare = next_spare(front, 0, &(uint32_t){0});
+    if (!spare && spares->top == FUSE_SPARES)
+        return -ENOMEM;
+    spare = spare ? spare : &spares->rows[spares->top++];
+    *spare = (struct fuse_spare){.from = from, .to = to, .number = ++spares->count};
+    __atomic_store_n(&spare->ino, ino, __ATOMIC_RELEASE);
+    return 0;
+}
+
+static void spare_end(const struct fuse_front *front, struct fuse_spare *spare)
+{
+    struct fuse_spares *spares = spares_of(front);
+    spare->ino = 0;
+    while (spares->top > 0 && spares->rows[spares->top - 1].ino == 0)
+        spares->top--;
+}
+
+uint64_t fuse_tail_mark(const struct fuse_front *front)
+{
+    return spares_of(front)->count;
+}
+
+void fuse_tail_dropped(const struct fuse_front *front, uint64_t ino, uint64_t mark)
+{
+    struct fuse_spares *spares = spares_of(front);
+    for (uint32_t at = 0; at < spares->top; at++) {
+        if ((ino == 0 || spares->rows[at].ino == ino) && spares->rows[at].number <= mark)
+            spare_end(front, &spares->rows[at]);
+    }
+}
+
+void fuse_tail_filled(const struct fuse_request *request, uint64_t offset, uint32_t bytes)
+{
+    struct fuse_spare *spare;
+    for (uint32_t at = 0; (spare = next_spare(request->front, request->head.nodeid, &at));) {
+        if (spare->is_inside && offset <= spare->from && spare->to <= offset + bytes)
+            spare_end(request->front, spare);
+    }
+}
+
+/* The kernel has the true size. So a page that it lacks now gets no such zeroes. */
+static may_yield void spares_confirm(struct fuse_request *request)
+{
+    const uint64_t ino = request->head.nodeid;
+    struct fuse_spare *spare;
+    for (uint32_t at = 0; (spare = next_spare(request->front, ino, &at));) {
+        const uint64_t number = spare->number;
+        spare->is_inside = true;
+        if (!fuse_has_page(request, ino, spare->from - 1) && spare->number == number &&
+            !client_is_due(request->patience.until_ns))
+            spare_end(request->front, spare);
+    }
+}
+
+/* ---- writebacks ------------------------------------------------------------------------------ */
+
+/* T9. The page cannot go before our answer, so its row stays. */
+static may_yield int write_around(struct fuse_request *request, struct client_file *file,
+                                  uint64_t offset, struct buf_slice data)
 {
     const uint8_t *bytes = buf_slice_data(&data);
     int result = 0;
     for (uint32_t from = 0, at = 0; at <= data.bytes && result >= 0; at++) {
-        const bool in_tail = offset + at >= tail.from && offset + at < tail.to;
-        if (at < data.bytes && (!in_tail || bytes[at] != 0))
+        if (at < data.bytes &&
+            (bytes[at] != 0 || !is_spared(request->front, request->head.nodeid, offset + at)))
             continue;
         if (at > from)
             result = client_write(file, offset + from,
@@ -207,81 +311,60 @@ static uint32_t bytes_in_file(struct fuse_front *front, const struct client_file
 {
     struct wire_attr attr;
     client_file_attr(file, &attr);
-    if (offset + bytes <= attr.size || !fuse_size_zeroed(front, attr.ino) || /* it has no row */
+    if (offset + bytes <= attr.size || !fuse_has_size(front, attr.ino) ||
         !fuse_is_cut(front, &attr))
         return bytes;
     return (uint32_t)(MAX(attr.size, offset) - offset);
 }
 
-/* A writeback ends within a page only at the kernel's size. */
 int fuse_tail_write_back(struct fuse_request *request, struct client_file *file, uint64_t offset,
                          struct buf_slice data)
 {
     data.bytes = bytes_in_file(request->front, file, offset, data.bytes);
     if (data.bytes == 0)
         return 0;
-    const struct fuse_span *tail = fuse_through_tail(request->front, request->head.nodeid);
-    uint64_t *zeroed = fuse_size_zeroed(request->front, request->head.nodeid);
-    const uint64_t end = offset + data.bytes;
-    if (tail && zeroed && *zeroed == tail->from)
-        return write_around(file, offset, data, *tail);
-    if (zeroed && end % (uint64_t)getpagesize() != 0)
-        *zeroed = end;
-    return client_write(file, offset, data);
-}
-
-/* The kernel's size is about to grow to the true one. A writeback may have begun during the
- * truncation, and comes only after it. That is assumed if the truncation changes the true size. The
- * kernel then usually drops the page before the program goes on, so no later store is lost. */
-static void spare_tail(struct fuse_request *request, struct fuse_passage *tail, uint64_t true_size,
-                       bool changes)
-{
-    const uint64_t from = fuse_kernel_size(request->front, request->head.nodeid);
-    const uint64_t to = MIN(true_size, round_up(from, (uint64_t)getpagesize()));
-    if (from >= to)
-        return;
-    fuse_tail_begin(request, tail, from, to);
-    if (changes)
-        *fuse_size_zeroed(request->front, request->head.nodeid) = from; /* it has a row: from > 0 */
-}
-
-/* Else the page shows it. The kernel's size has grown, so later writebacks zero nothing there. */
-static may_yield void find_zeroes(struct fuse_request *request, const struct fuse_span *tail)
-{
-    if (!fuse_has_zeroes(request, tail->from, (uint32_t)(tail->to - tail->from)))
-        return;
-    uint64_t *zeroed = fuse_size_zeroed(request->front, tail->ino);
-    if (zeroed)
-        *zeroed = tail->from;
-}
-
-/* Only a direct read names a lock owner. It brings no page. */
-void fuse_tail_read(struct fuse_request *request, const struct fuse_read_in *in)
-{
-    uint64_t *zeroed = fuse_size_zeroed(request->front, request->head.nodeid);
-    if (zeroed && *zeroed - in->offset < in->size && !(in->read_flags & FUSE_READ_LOCKOWNER))
-        *zeroed = 0;
+    return has_spare(request->front, request->head.nodeid)
+               ? write_around(request, file, offset, data)
+               : client_write(file, offset, data);
 }
 
 /* ---- other verbs (T3, T4) -------------------------------------------------------------------- */
 
+/* T9. The kernel's size is about to grow to the true one. */
+static may_yield int spare_tail(struct fuse_request *request, const struct wire_attr *attr)
+{
+    struct fuse_front *front = request->front;
+    const int result = fuse_has_size(front, attr->ino) ? 0 : fuse_learn_size(request);
+    if (result < 0)
+        return result;
+    const uint64_t from = fuse_kernel_size(front, attr->ino);
+    const uint64_t to = MIN(attr->size, round_up(from, (uint64_t)getpagesize()));
+    return from < to ? spare_begin(front, attr->ino, from, to) : 0;
+}
+
 /* The kernel cuts its pages only if it takes the file for longer. Pages into which programs may
  * store are read under the write lease, so they are right. */
-int fuse_tail_before_cut(struct fuse_request *request, uint64_t size, struct fuse_passage *tail)
+int fuse_tail_before_cut(struct fuse_request *request, struct fuse_drop *drop)
 {
-    struct client *client = request->front->client;
+    struct fuse_front *front = request->front;
+    struct client *client = front->client;
     const uint64_t ino = request->head.nodeid;
     struct wire_attr attr;
     if (!client_is_mixed(client, ino) && !client_has_grown(client, ino))
         return 0;
     int result = client_getattr(client, &request->cred, ino, &attr);
-    if (result < 0 || attr.size == 0 || !client_has_grown(client, ino))
+    const bool grows = result == 0 && attr.size > 0 && client_has_grown(client, ino);
+    if (grows && client_is_mixed(client, ino))
+        result = spare_tail(request, &attr);
+    if (result < 0)
         return result;
-    if (client_is_mixed(client, ino))
-        spare_tail(request, tail, attr.size, size != attr.size);
-    fuse_store_size(request, &attr, false);
-    if (!list_empty(&tail->link) && size == attr.size)
-        find_zeroes(request, &tail->span);
+    if (has_spare(front, ino))
+        fuse_drop_begins(front, drop, ino);
+    if (grows)
+        fuse_store_size(request, &attr, false);
+    spares_confirm(request);
+    if (!has_spare(front, ino))
+        fuse_drop_ends(front, drop);
     return 0;
 }
 
@@ -300,11 +383,17 @@ bool fuse_tail_after_cut(struct fuse_request *request, const struct wire_attr *a
 {
     struct fuse_front *front = request->front;
     const bool grown = client_has_grown(front->client, attr->ino);
-    if (attr->size == 0 || (grown ? attr->size <= fuse_sure_size(front, attr->ino)
-                                  : is_told(request, attr->ino, attr->size)))
-        return false;
-    fuse_store_size(request, attr, false);
-    return true;
+    const bool stores = attr->size > 0 && (grown ? attr->size > fuse_sure_size(front, attr->ino)
+                                                 : !is_told(request, attr->ino, attr->size));
+    if (stores)
+        fuse_store_size(request, attr, false);
+    const bool may_stay =
+        !fuse_has_size(front, attr->ino) || fuse_kernel_size(front, attr->ino) == attr->size;
+    if (may_stay && has_spare(front, attr->ino) && !request->replied) { /* T9 */
+        fuse_note_end(front, attr->ino, attr->size + 1);
+        (void)fuse_send_size(front, attr->ino, attr->size + 1);
+    }
+    return stores;
 }
 
 void fuse_tail_secure(struct fuse_request *request, const struct wire_attr *attr,

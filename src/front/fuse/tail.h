@@ -6,12 +6,26 @@
 
 #include "client/client_adapter.h"
 
+struct fuse_drop;
 struct fuse_front;
-struct fuse_passage;
-struct fuse_read_in;
 struct fuse_request;
 struct fuse_visit;
 struct fuse_write_in;
+
+enum { FUSE_SPARES = 1 << 15 }; /* more than there are requests */
+
+/* T9, in the kept memory. */
+struct fuse_spares {
+    uint64_t count; /* of all that have begun */
+    uint64_t top;   /* all rows from here on are free */
+    struct fuse_spare {
+        uint64_t ino; /* 0: free; written last */
+        uint64_t from;
+        uint64_t to;
+        uint64_t number;    /* the count when it began */
+        uint64_t is_inside; /* the kernel's size has grown over these bytes */
+    } rows[FUSE_SPARES];
+};
 
 /* Do programs write the file through pages, or may a call still set its size (T7)? */
 bool fuse_tail_has_writers(struct fuse_front *front, uint64_t ino);
@@ -22,6 +36,8 @@ bool fuse_tail_grows(struct fuse_front *front, const struct wire_attr *attr);
 bool fuse_tail_shrinks(struct fuse_front *front, const struct wire_attr *attr);
 /* Either: the kernel must not take these attributes from an answer about a name. */
 bool fuse_tail_withholds(struct fuse_front *front, const struct wire_attr *attr);
+/* The same for the answer to a visit. is_locked: writers are kept out. */
+bool fuse_tail_holds_back(struct fuse_front *front, const struct wire_attr *attr, bool is_locked);
 /* These keep writers out around the answer to a GETATTR or STATX. by_file: as for
  * fuse_tell_size. The file may change meanwhile. -EIO: a writer has stood still for io_timeout.
  * -EDEADLK: the visit may wait for the asker, who needs no size (T10). It is given more time if the
@@ -41,16 +57,19 @@ uint64_t fuse_tail_zeroed(struct fuse_front *front, uint64_t ino);
 may_yield void fuse_tail_mend(struct fuse_request *request, const struct fuse_write_in *in,
                               uint64_t from);
 
-/* T9. Serve a writeback: as client_write. And before the answer to a READ. */
+/* T9. Serve a writeback: as client_write. */
 may_yield must_check int fuse_tail_write_back(struct fuse_request *request,
                                               struct client_file *file, uint64_t offset,
                                               struct buf_slice data);
-void fuse_tail_read(struct fuse_request *request, const struct fuse_read_in *in);
+/* A READ or a program's WRITE brings these bytes into pages. */
+void fuse_tail_filled(const struct fuse_request *request, uint64_t offset, uint32_t bytes);
+/* The kernel has dropped all pages of the file since the mark was taken; ino 0: of all files. */
+uint64_t fuse_tail_mark(const struct fuse_front *front);
+void fuse_tail_dropped(const struct fuse_front *front, uint64_t ino, uint64_t mark);
 
-/* Before a truncation to that size. 0, or errors of client_getattr. If it has begun the passage,
- * the caller drops the pages after any answer, and then ends it. */
-may_yield must_check int fuse_tail_before_cut(struct fuse_request *request, uint64_t size,
-                                              struct fuse_passage *tail);
+/* Before a truncation. 0, -ENOMEM, -EIO, or errors of client_getattr. If it has begun the drop, the
+ * caller drops the pages after any answer, and then ends it. */
+may_yield must_check int fuse_tail_before_cut(struct fuse_request *request, struct fuse_drop *drop);
 /* Before its answer. True: the kernel will not drop its pages; the caller does, after it. */
 may_yield must_check bool fuse_tail_after_cut(struct fuse_request *request,
                                               const struct wire_attr *attr);

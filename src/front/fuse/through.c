@@ -187,37 +187,15 @@ void fuse_passage_begin(struct fuse_request *request, struct fuse_passage *passa
         await_passages(&front->through, FUSE_PASS_WRITEBACK, &passage->span); /* O1 */
 }
 
-static void list_range(struct fuse_request *request, struct fuse_passage *passage,
-                       enum fuse_passage_kind kind, uint64_t from, uint64_t to)
-{
-    struct fuse_through *through = &request->front->through;
-    *passage = (struct fuse_passage){.kind = kind,
-                                     .number = ++through->passage_count,
-                                     .span = {request->head.nodeid, from, to, request->head.pid}};
-    list_push_back(&through->passages, &passage->link);
-}
-
-void fuse_tail_begin(struct fuse_request *request, struct fuse_passage *tail, uint64_t from,
-                     uint64_t to)
-{
-    list_range(request, tail, FUSE_PASS_TAIL, from, to);
-}
-
-const struct fuse_span *fuse_through_tail(const struct fuse_front *front, uint64_t ino)
-{
-    const struct fuse_passage *passage;
-    list_for_each (passage, &front->through.passages, link) {
-        if (passage->kind == FUSE_PASS_TAIL && passage->span.ino == ino)
-            return &passage->span;
-    }
-    return NULL;
-}
-
 void fuse_hole_begin(struct fuse_request *request, struct fuse_passage *hole, uint64_t from,
                      uint64_t to)
 {
-    list_range(request, hole, FUSE_PASS_HOLE, from, to);
-    await_passages(&request->front->through, FUSE_PASS_WRITEBACK, &hole->span);
+    struct fuse_through *through = &request->front->through;
+    *hole = (struct fuse_passage){.kind = FUSE_PASS_HOLE,
+                                  .number = ++through->passage_count,
+                                  .span = {request->head.nodeid, from, to, request->head.pid}};
+    list_push_back(&through->passages, &hole->link);
+    await_passages(through, FUSE_PASS_WRITEBACK, &hole->span);
 }
 
 void fuse_hole_mend(struct fuse_request *request, struct fuse_passage *hole)

@@ -53,9 +53,8 @@ struct fuse_passage {
         FUSE_PASS_WRITEBACK,
         FUSE_PASS_HOLE,   /* the client makes it, */
         FUSE_PASS_ZEROES, /* and has made it */
-        FUSE_PASS_TAIL,   /* a truncation makes the kernel's file longer (T9 in tail.c) */
     } kind;
-    const struct fuse_request *request; /* NULL for a hole and a tail */
+    const struct fuse_request *request; /* NULL for a hole */
     uint64_t number;
     struct fuse_span span;
     uint8_t *bytes; /* of the request; NULL for a READ */
@@ -73,10 +72,6 @@ may_yield must_check bool fuse_passage_mend(struct fuse_request *request,
 may_yield void fuse_hole_begin(struct fuse_request *request, struct fuse_passage *hole,
                                uint64_t from, uint64_t to);
 may_yield void fuse_hole_mend(struct fuse_request *request, struct fuse_passage *hole);
-/* A tail is only listed. fuse_through_tail finds that of a file; NULL: it has none. */
-void fuse_tail_begin(struct fuse_request *request, struct fuse_passage *tail, uint64_t from,
-                     uint64_t to);
-const struct fuse_span *fuse_through_tail(const struct fuse_front *front, uint64_t ino);
 /* Of the parked READs within the span, the one with the lowest offset. NULL: there is none. */
 const struct fuse_span *fuse_through_parked(const struct fuse_front *front,
                                             const struct fuse_span *span);

@@ -396,17 +396,33 @@ static may_yield struct fuse_visit *visit_for_read(struct fuse_front *front,
     return visit;
 }
 
-int fuse_visit_size(struct fuse_front *front, const struct client_file *file, uint64_t deadline_ns,
-                    uint64_t *ret_size)
+/* Puts the visit. */
+static int size_seen(struct fuse_visit *visit, uint64_t *ret_size)
 {
-    struct fuse_visit *visit = visit_for_read(front, file, true, 0, deadline_ns);
     const int result = !visit->ended ? -ERR_TIMED_OUT : visit->size < 0 ? -EOPNOTSUPP : 0;
     if (result == 0) {
         *ret_size = (uint64_t)visit->size;
-        fuse_note_seen(front, visit->ino, *ret_size);
+        fuse_note_seen(visit->front, visit->ino, *ret_size);
     }
     put(visit);
     return result;
+}
+
+/* It has no user, so its LOOKUP brings nothing. */
+int fuse_visit_peek(struct fuse_front *front, uint64_t ino, uint64_t deadline_ns,
+                    uint64_t *ret_size)
+{
+    struct fuse_visit *visit = visit_new(front, ino, true);
+    visit->locks = false;
+    visit->peeks = true;
+    await(visit, &visit->ended, deadline_ns);
+    return size_seen(visit, ret_size);
+}
+
+int fuse_visit_size(struct fuse_front *front, const struct client_file *file, uint64_t deadline_ns,
+                    uint64_t *ret_size)
+{
+    return size_seen(visit_for_read(front, file, true, 0, deadline_ns), ret_size);
 }
 
 void fuse_visit_shorten(struct fuse_front *front, const struct client_file *file, uint64_t end,
@@ -529,11 +545,10 @@ int fuse_visit_lookup(struct fuse_request *request, struct fuse_visit *visit)
     struct wire_attr attr;
     visit->refs++;
     int result = client_getattr(request->front->client, &request->cred, visit->ino, &attr);
-    if (result == 0 && !visit->locks)
+    if (result == 0 && !visit->locks && visit->users > 0)
         fuse_visit_awaits_drops(request->front, visit->ino);
     const bool tells = result == 0 && !visit->locks && visit->users > 0 &&
-                       !fuse_tail_grows(request->front, &attr) && /* T1 in tail.c */
-                       (visit->may_cut || !fuse_tail_shrinks(request->front, &attr)); /* T6 */
+                       !fuse_tail_holds_back(request->front, &attr, visit->may_cut);
     visit->is_near |= result == 0;
     visit->arrived = visit->arrived || tells;
     visit->withheld = result == 0 && !tells;
