@@ -146,10 +146,10 @@ def writeback_in_truncation(demo, here, there, size, stores, kills):
     check(os.stat(here).st_size == os.stat(there).st_size == size, f"{case}: the size is wrong")
 
 
-def next_daemon_truncates(demo, here, there):
+def next_daemon_truncates(daemon, here, there):
     """The next daemon serves the READ, and does not know the kernel's size."""
     with grown_in_page(here, there) as (fd, address):
-        os.kill(demo.mount_pid(), signal.SIGKILL)
+        os.kill(daemon, signal.SIGKILL)
         read(there)  # the page is gone
         ctypes.memset(address, 2, 1)
         write_back(fd)
@@ -200,7 +200,11 @@ def test():
             keeps_the_tail(f"{demo.mnt}/tail{number}", f"{other}/tail{number}", *case)
         for number, case in enumerate(itertools.product((200, 300), (False, True), (False, True))):
             writeback_in_truncation(demo, f"{demo.mnt}/during{number}", f"{other}/during{number}", *case)
-        next_daemon_truncates(demo, f"{demo.mnt}/next", f"{other}/next")
+        next_daemon_truncates(demo.mount_pid(), f"{demo.mnt}/next", f"{other}/next")
+        with demo.second_mount(name="detached") as place:  # visits get to it only by a writer's descriptor
+            top = os.open(place, os.O_RDONLY)
+        next_daemon_truncates(cluster.child(demo.keeper_pid("detached")), f"/proc/self/fd/{top}/far", f"{other}/far")
+        os.close(top)
         truncation_fails(f"{demo.mnt}/fails", f"{other}/fails")
         next_daemon_seeks(demo, other)
 

@@ -148,7 +148,7 @@ static may_yield bool is_shut_out(struct fuse_front *front, uint64_t ino)
 {
     uint64_t size;
     return fuse_visit_handle(front, ino, env_now_ns() + VISIT_NS) == -EOPNOTSUPP &&
-           fuse_visit_peek(front, ino, env_now_ns() + VISIT_NS, &size) == -ERR_TIMED_OUT;
+           fuse_visit_peek(front, ino, 0, env_now_ns() + VISIT_NS, &size) == -ERR_TIMED_OUT;
 }
 
 int fuse_learn_size(struct fuse_request *request)
@@ -157,8 +157,8 @@ int fuse_learn_size(struct fuse_request *request)
     const uint64_t ino = request->head.nodeid;
     uint64_t size;
     int result;
-    while ((result = fuse_visit_peek(front, ino, env_now_ns() + VISIT_NS, &size)) ==
-           -ERR_TIMED_OUT) {
+    while ((result = fuse_visit_peek(front, ino, request->head.pid, env_now_ns() + VISIT_NS,
+                                     &size)) == -ERR_TIMED_OUT) {
         if (request->replied || client_is_due(request->patience.until_ns) ||
             is_shut_out(front, ino))
             return -EIO;
@@ -495,7 +495,7 @@ bool fuse_finds_cut(struct fuse_request *request, uint64_t fh)
     handle->is_sized = size->is_sure || size->cut;
     if (handle->is_sized)
         return false;
-    const int result = fuse_visit_peek(front, ino, env_now_ns() + PEEK_NS, &seen);
+    const int result = fuse_visit_peek(front, ino, 0, env_now_ns() + PEEK_NS, &seen);
     const bool is_late = result == -ERR_TIMED_OUT;
     if (is_late && (fuse_caller_lock(request, true) != FUSE_HAS_LOCK ||
                     fuse_visit_handle(front, ino, env_now_ns() + PEEK_NS) == -EOPNOTSUPP))

@@ -409,11 +409,12 @@ static int size_seen(struct fuse_visit *visit, uint64_t *ret_size)
 }
 
 /* It has no user, so its LOOKUP brings nothing. */
-int fuse_visit_peek(struct fuse_front *front, uint64_t ino, uint64_t deadline_ns,
+int fuse_visit_peek(struct fuse_front *front, uint64_t ino, uint32_t writer, uint64_t deadline_ns,
                     uint64_t *ret_size)
 {
     struct fuse_visit *visit = visit_new(front, ino, true);
     visit->locks = false;
+    visit->writer = writer;
     visit->peeks = true;
     await(visit, &visit->ended, deadline_ns);
     return size_seen(visit, ret_size);

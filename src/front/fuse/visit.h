@@ -45,8 +45,9 @@ may_yield must_check int fuse_visit_removed(struct fuse_front *front, uint64_t i
 void fuse_visit_set(struct fuse_front *front, uint64_t node);
 /* Wait for the end of the last such visit, or until the deadline. False: none is under way. */
 may_yield bool fuse_visit_await_set(struct fuse_front *front, uint64_t node, uint64_t deadline_ns);
-/* The size that the kernel has. It waits for no drop of pages. Errors as for fuse_visit_lock. */
-may_yield must_check int fuse_visit_peek(struct fuse_front *front, uint64_t ino,
+/* The size that the kernel has. It waits for no drop of pages. writer: a thread by whose descriptor
+ * it may go; or 0. Errors as for fuse_visit_lock. */
+may_yield must_check int fuse_visit_peek(struct fuse_front *front, uint64_t ino, uint32_t writer,
                                          uint64_t deadline_ns, uint64_t *ret_size);
 /* The same for a READ that has pages of the file locked. */
 may_yield must_check int fuse_visit_size(struct fuse_front *front, const struct client_file *file,
