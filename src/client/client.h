@@ -75,7 +75,7 @@ struct client_cred {
      * that names can be forgotten there, and begins anew. */
     bool yields;
     uint64_t victim; /* it does so if rmdir or rename would not remove this directory; 0: any */
-    struct wire_attr *remains; /* NULL, or gets the attributes of what loses its last name */
+    struct wire_attr *remains; /* NULL, or of what loses a name; only ino and nlink if it stays */
     bool passes; /* of a split directory only the rights are needed: attr has ATTR_SPLIT then */
     bool echoes; /* the same, but with times and links that may be a moment old (shards.c) */
     /* Of what is made: a directory's default ACL may count instead of the umask; label as of

@@ -114,8 +114,9 @@ static void take_name_from(struct verb *verb, struct image_inode *inode)
     touch(verb, inode);
     inode->attr.nlink = image_is_dir(inode) ? 0 : inode->attr.nlink - 1;
     inode->ours = inode->attr.nlink > 0 && !is_sent; /* V10 */
-    if (inode->attr.nlink == 0)
-        verb->meta->rep.attr = inode->attr;
+    verb->meta->rep.attr = inode->attr.nlink == 0 ? inode->attr
+                                                  : (struct wire_attr){.ino = inode->attr.ino,
+                                                                       .nlink = inode->attr.nlink};
     if (image_is_dir(inode))
         inode->home->state = IMAGE_REMOVED;
 }

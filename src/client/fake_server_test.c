@@ -268,8 +268,8 @@ static int remove_name(const struct question *q, struct answer *a)
     struct wire_attr *inode = &fake.inodes[row->ino];
     const bool has_others = q->type == RPC_UNLINK && inode->nlink > 1;
     inode->nlink -= has_others;
-    a->rep.attr = has_others ? (struct wire_attr){0} : *inode;
-    a->rep.attr.nlink = 0;
+    a->rep.attr = has_others ? (struct wire_attr){.ino = inode->ino} : *inode;
+    a->rep.attr.nlink = has_others ? inode->nlink : 0;
     a->attr = NULL;
     if (q->type == RPC_RMDIR)
         fake.inodes[row->ino].ino = 0;
@@ -432,6 +432,7 @@ static int on_names(const struct question *q, struct answer *a)
     case RPC_RMDIR:
         return remove_name(q, a);
     case RPC_RENAME:
+        a->attr = NULL;
         return rename_name(q);
     case RPC_READDIR:
         return read_dir(q, a);

@@ -6,9 +6,14 @@ static may_yield int call_to_remove(struct client *client, const struct client_c
 {
     meta->req.flags |= client_owner_flag(cred);
     const int result = meta_call_plain(client, cred, meta);
-    if (result == 0 && cred && cred->remains && attr_plausible(&meta->rep.attr)) {
-        *cred->remains = meta->rep.attr;
+    const struct wire_attr *attr = &meta->rep.attr;
+    if (result < 0 || !cred || !cred->remains)
+        return result;
+    if (attr_plausible(attr)) {
+        *cred->remains = *attr;
         client_show(client, cred->remains);
+    } else if (attr->ino != 0 && attr->nlink > 0) {
+        *cred->remains = (struct wire_attr){.ino = attr->ino, .nlink = attr->nlink};
     }
     return result;
 }

@@ -380,6 +380,8 @@ void op_reply_remains(struct meta_op *op, const struct txn_inode *inode)
 {
     if (inode->row.nlink == 0 && !inode->shards)
         meta_attr(op, inode->ino, &inode->row, &op->rep.attr);
+    else if (!S_ISDIR(inode->row.mode))
+        op->rep.attr = (struct wire_attr){.ino = inode->ino, .nlink = inode->row.nlink};
 }
 
 int op_admit(const struct meta_op *op)

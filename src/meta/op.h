@@ -134,7 +134,7 @@ may_yield must_check int op_admit_data(struct meta_op *op, struct meta_txn *txn)
 /* Put the attributes into the reply. */
 void op_reply_attr(struct meta_op *op, uint64_t ino, const struct disk_inode *row);
 /* The verb has taken a name of the inode. If that was its last one, the answer has its attributes,
- * without attr_valid. One shard's would not do. */
+ * without attr_valid. One shard's would not do. Else it has only ino and nlink. */
 void op_reply_remains(struct meta_op *op, const struct txn_inode *inode);
 void meta_attr(const struct meta_op *op, uint64_t ino, const struct disk_inode *row,
                struct wire_attr *ret_attr);

@@ -339,8 +339,8 @@ end:
 
 /* ---- another thread of A ---- */
 
-/* C6. A mount hears of its rename before the server does. It forgets it a lease after the answer,
- * and the kernel has moved the entry by then. */
+/* C6. A mount hears of its rename before the server does. It forgets it a lease after the
+ * kernel has moved the entry (front/fuse/ending.c). */
 #ifdef BUG_LEAVING_NAME_KEPT
 #define IS_LEAVING false
 #else

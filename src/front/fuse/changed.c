@@ -13,33 +13,21 @@
  * So it is after a read that moves the time of access (fuse_invalidate_atime). But most files are
  * read only once, so only answers of the last ANSWER_LATE_NS count as under way.
  *
- * An answer may also come too early. After an unlink, Linux counts the file's links down by itself
- * (fuse_entry_unlinked). If a second thread has brought the new count before, a file with one name
- * seems to have none, and link(2) says ENOENT.
- *
  * Invariants.
  * C1. An answer from before the answer to a change has been taken, or is dropped, or is valid
  *     for no time.
  * C2. A later answer to a request from before the change is valid for no time.
- * C3. The kernel drops what programs are told of a file while a call takes one of its names. That
- *     call has ended when its thread asks again, or ANSWER_LATE_NS after its answer.
+ * C3. An answer may also come too early, with a count of links. links.c sees to that.
  * C4. No answer shows the time of a write while the kernel may take one from before. It would drop
  *     ours, and show the older time again until the write has ended.
  * C5. Other mounts may show a write, a hole or a copy before our answer. So the kernel has no valid
  *     attributes of the file meanwhile, unless the write lease is ours alone. Then its recall takes
  *     them (H28 in client/held_recall.c). That also covers writebacks.
- * C6. A name that a rename takes away is valid for no time, until a lease after the answer. Linux
- *     checks a name without the directory's lock, and gives its time to the new name. The server
- *     has leased that one only if it had leased the old one before (E6 in meta/lease.c).
- *
- * Limits. A visit still brings the count of links (sizes.c). And the kernel misses a name that
- * another mount adds during C3. If that is removed here at once, its count is too low. After its
- * answer, another rename with the same row ends C6. */
+ * C6. A name that a rename takes away is valid for no time, until the call has ended (ending.c).
+ *     Linux checks a name without the directory's lock, and gives its time to the new name. The
+ *     server has leased that one only if it had leased the old one before (E6 in meta/lease.c). */
 #include "front/fuse/changed.h"
 
-#include <sys/stat.h>
-
-#include "base/assert.h"
 #include "base/hash.h"
 #include "base/plant.h"
 #include "front/fuse/fuse_internal.h"
@@ -146,61 +134,12 @@ void fuse_name_changed(struct fuse_request *request, uint64_t node,
     fuse_notice_put(notice);
 }
 
-static struct fuse_losing *losing_of(const struct fuse_request *request, uint64_t ino)
+struct fuse_ending *fuse_leaving_begins(const struct fuse_request *request,
+                                        const struct client_place *from,
+                                        const struct client_place *to)
 {
-    return &request->front->losing[hash_u64(ino) % FUSE_WAITED];
-}
-
-uint64_t fuse_losing_begins(const struct fuse_request *request, const struct client_place *place)
-{
-    const uint64_t ino = fuse_ino_at(request->front, place);
-    if (ino != 0)
-        *losing_of(request, ino) = (struct fuse_losing){ino, UINT64_MAX, request->head.pid};
-    return ino;
-}
-
-void fuse_losing_ends(const struct fuse_request *request, uint64_t ino, int result)
-{
-    struct fuse_losing *row = losing_of(request, ino);
-    if (row->ino == ino) /* the kernel does not count below 0 */
-        row->until_ns =
-            result == 0 && request->remains.ino != ino ? env_now_ns() + ANSWER_LATE_NS : 0;
-}
-
-bool fuse_is_losing_name(const struct fuse_request *request, const struct wire_attr *attr)
-{
-    struct fuse_losing *row = losing_of(request, attr->ino);
-    if (row->ino != attr->ino || S_ISDIR(attr->mode))
-        return false;
-    if (row->thread != 0 && row->thread == request->head.pid)
-        row->until_ns = 0;
-    return env_now_ns() < row->until_ns;
-}
-
-static struct fuse_leaving *leaving_of(struct fuse_front *front, uint64_t place)
-{
-    return &front->leaving[place % FUSE_WAITED];
-}
-
-void fuse_leaving_begins(struct fuse_front *front, const struct client_place *from,
-                         const struct client_place *to)
-{
-    leaving_of(front, fuse_hash_place(from))->renames++;
-    fuse_valid_moves(front, from, to);
-}
-
-void fuse_leaving_ends(struct fuse_front *front, const struct client_place *from)
-{
-    const uint64_t place = fuse_hash_place(from);
-    struct fuse_leaving *row = leaving_of(front, place);
-    assert(row->renames > 0);
-    *row = (struct fuse_leaving){row->renames - 1, place, env_now_ns() + META_LEASE_NS};
-}
-
-bool fuse_is_leaving(struct fuse_front *front, uint64_t place)
-{
-    const struct fuse_leaving *row = leaving_of(front, place);
-    return row->renames > 0 || (row->place == place && env_now_ns() < row->until_ns);
+    fuse_valid_moves(request->front, from, to);
+    return fuse_ending_new(request, FUSE_LEAVES_NAME, fuse_hash_place(from));
 }
 
 uint64_t fuse_keep_attr_ns(const struct fuse_request *request, const struct wire_attr *attr)

@@ -8,6 +8,7 @@
 
 #define ANSWER_LATE_NS (20 * NS_PER_MS) /* the thread that has asked takes its answer by then */
 
+struct fuse_ending;
 struct fuse_front;
 struct fuse_request;
 
@@ -25,20 +26,6 @@ struct fuse_given {
     uint64_t ino;           /* whose it may still keep; 0: nobody's; UINT64_MAX: several */
     uint64_t read_ns;       /* when a read has last moved a time of access */
     struct file_time ctime; /* in the oldest one that the kernel may take; 0: there is none */
-};
-
-/* A file of which a call takes a name (C3). */
-struct fuse_losing {
-    uint64_t ino;
-    uint64_t until_ns; /* UINT64_MAX: the request has no answer yet */
-    uint32_t thread;
-};
-
-/* Of all old names of renames with one hash (C6). */
-struct fuse_leaving {
-    uint32_t renames; /* that have no answer yet */
-    uint64_t place;   /* fuse_hash_place of the last one that has */
-    uint64_t until_ns;
 };
 
 /* A request that changes the bytes of a file (C5). It lies in its handler's memory.
@@ -64,18 +51,11 @@ may_yield void fuse_was_read(struct fuse_request *request, struct file_time befo
 /* Before the answer to a change of this name. node: by which the kernel has named the directory. */
 may_yield void fuse_name_changed(struct fuse_request *request, uint64_t node,
                                  const struct client_place *place);
-/* The request may take a name from a file. place: by the kernel's node. Returns the file, or 0. */
-uint64_t fuse_losing_begins(const struct fuse_request *request, const struct client_place *place);
-/* Before its answer. ino: as returned. result: of the verb. */
-void fuse_losing_ends(const struct fuse_request *request, uint64_t ino, int result);
-/* True: the kernel must not take these attributes. */
-bool fuse_is_losing_name(const struct fuse_request *request, const struct wire_attr *attr);
-/* Around the verb of a rename. The places have the inodes of their directories. */
-void fuse_leaving_begins(struct fuse_front *front, const struct client_place *from,
-                         const struct client_place *to);
-void fuse_leaving_ends(struct fuse_front *front, const struct client_place *from);
-/* True: the kernel must not keep the name with this hash. */
-bool fuse_is_leaving(struct fuse_front *front, uint64_t place);
+/* Before the verb of a rename (C6). The places have the inodes of their directories. The caller
+ * passes the result to fuse_ending_follows. */
+struct fuse_ending *fuse_leaving_begins(const struct fuse_request *request,
+                                        const struct client_place *from,
+                                        const struct client_place *to);
 /* The request is answered with these attributes. Returns how long the kernel may keep them. */
 uint64_t fuse_keep_attr_ns(const struct fuse_request *request, const struct wire_attr *attr);
 

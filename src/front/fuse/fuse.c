@@ -538,6 +538,8 @@ void fuse_front_init(struct fuse_front *front, struct client *client,
     list_init(&front->probes);
     list_init(&front->visits);
     htable_init(&front->acl_watches);
+    htable_init(&front->links);
+    fuse_endings_init(&front->endings);
     fuse_inodes_init(front);
     fuse_pins_init(front);
     fuse_sures_init(front);

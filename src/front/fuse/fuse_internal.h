@@ -11,12 +11,14 @@
 #include "front/fuse/append.h"
 #include "front/fuse/changed.h"
 #include "front/fuse/device.h"
+#include "front/fuse/ending.h"
 #include "front/fuse/inodes.h"
 #include "front/fuse/fuse.h"
 #include "front/fuse/fuse_abi.h"
 #include "front/fuse/fuse_op.h"
 #include "front/fuse/handle.h"
 #include "front/fuse/latch.h"
+#include "front/fuse/links.h"
 #include "front/fuse/moved.h"
 #include "front/fuse/names.h"
 #include "front/fuse/notify.h"
@@ -98,8 +100,8 @@ struct fuse_front {
     struct fuse_late lates[FUSE_WAITED];     /* by inode */
     struct fuse_changed changed[FUSE_NAMED]; /* by inode */
     struct fuse_given given[FUSE_NAMED];
-    struct fuse_losing losing[FUSE_WAITED];
-    struct fuse_leaving leaving[FUSE_WAITED];
+    struct fuse_endings endings;
+    struct htable links;                    /* links.c */
     struct fuse_latch latches[FUSE_WAITED]; /* by inode */
     struct list latch_waiters;
     struct fiber_mutex append_turns[FUSE_WAITED]; /* by inode */
@@ -174,7 +176,7 @@ struct fuse_request {
     struct reader args;         /* what follows the header, */
     struct slice extensions;    /* and what follows that */
     struct client_cred cred;
-    struct wire_attr remains;         /* of what it has removed; or all zeroes */
+    struct wire_attr remains;         /* of what has lost a name; or all zeroes */
     uint32_t groups[META_GROUPS_MAX]; /* of cred, if it has any */
     struct fuse_idmap *idmap;         /* NULL: nothing was learnt (idmap.c) */
     uint64_t looked_up;               /* hash of a LOOKUP's place; or 0 (sure.c) */

@@ -462,6 +462,8 @@ static may_yield void keep_file(struct fuse_request *request, const struct wire_
 void fuse_inode_removed(struct fuse_request *request, const struct client_place *place)
 {
     const struct wire_attr *attr = &request->remains;
+    if (attr->nlink > 0)
+        return;
     struct fuse_inode *row = attr->ino ? fuse_inode_find(request->front, attr->ino) : NULL;
     if (row)
         row->attr = *attr;

@@ -334,7 +334,7 @@ static may_yield bool is_dropped(uint32_t thread, uint64_t ino)
     return test.forgotten == ino;
 }
 
-/* C3 in changed.c. The thread that has removed one of two names may not have run on yet. */
+/* N1 in links.c. The thread that has removed one of two names may not have run on yet. */
 static void second_name_body(void)
 {
     const struct client_place first = place_of(1, "first"), second = place_of(1, "second");

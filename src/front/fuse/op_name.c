@@ -196,7 +196,7 @@ int fuse_op_unlink(struct fuse_request *request)
     const struct client_place here = {request->node, place.name};
     fuse_append_passed(request, &here);
     fuse_change_begins(request, &place, NULL);
-    const uint64_t losing = fuse_losing_begins(request, &here);
+    const struct fuse_losing losing = fuse_losing_begins(request, &here);
     result = remove_name(request, &place, false);
     fuse_losing_ends(request, losing, result);
     return reply_removed(request, &place, result);
@@ -249,18 +249,19 @@ static may_yield int rename_to(struct fuse_request *request, uint64_t target, ui
     fuse_change_begins(request, &from, &to);
     if (!(flags & META_RENAME_EXCHANGE))
         fuse_victims_name(request, &victims);
-    const uint64_t losing = flags & META_RENAME_EXCHANGE ? 0 : fuse_losing_begins(request, &there);
-    fuse_leaving_begins(request->front, &from, &to);
-    if (flags & META_RENAME_EXCHANGE)
-        fuse_leaving_begins(request->front, &to, &from);
+    const bool exchanges = flags & META_RENAME_EXCHANGE;
+    const struct fuse_losing losing =
+        exchanges ? (struct fuse_losing){0} : fuse_losing_begins(request, &there);
+    struct fuse_ending *leaving = fuse_leaving_begins(request, &from, &to);
+    struct fuse_ending *other = exchanges ? fuse_leaving_begins(request, &to, &from) : NULL;
     fuse_owner_claim_names(request, &from, &to);
     result = client_rename(request->front->client, &request->cred, &from, &to, flags);
     if (fuse_owner_removes(request, result, &from, &to))
         result = client_rename(request->front->client, &request->cred, &from, &to, flags);
     result = fuse_owner_verdict(request, result);
-    fuse_leaving_ends(request->front, &from);
-    if (flags & META_RENAME_EXCHANGE)
-        fuse_leaving_ends(request->front, &to);
+    fuse_ending_follows(leaving, result == 0);
+    if (other)
+        fuse_ending_follows(other, result == 0);
     fuse_losing_ends(request, losing, result);
     result = fuse_change_ends(request, &from, &to, result);
     if (result == -ERR_CROSSED && (flags & META_RENAME_NOREPLACE))

@@ -30,6 +30,7 @@ static void forget(struct fuse_front *front, uint64_t node, uint64_t lookups)
                        lookups);
     fuse_moved_forgets(front, node, lookups);
     fuse_inode_forget(front, node, lookups);
+    fuse_links_forget(front, node);
     fuse_pins_forget(front, node, lookups);
     fuse_sure_forget(front, node, lookups);
 }
@@ -274,10 +275,12 @@ int fuse_reply_node(struct fuse_request *request, const struct wire_attr *attr, 
     client_past_hold(request->front->client, attr->ino);
     if (node == attr->ino)
         *fuse_named_ns(request->front, attr->ino) = env_now_ns();
+    const uint32_t links = fuse_links_brought(request, attr);
     fuse_inode_told(request->front, node, attr, 1);
     fuse_pins_told(request->front, node);
     fuse_sure_told(request, node, attr, 1);
     fuse_attr_encode(attr, &entry.attr);
+    entry.attr.nlink = links;
     entry.attr.ino = fuse_shown_ino(request->front, attr->ino);
     const int result = fuse_reply(request, &entry, sizeof entry);
     if (result < 0)
@@ -329,6 +332,7 @@ void fuse_entry_encode(struct fuse_request *request, struct slice name,
     struct client *client = request->front->client;
     const uint64_t attr_ns = fuse_keep_attr_ns(request, attr);
     const uint64_t name_ns = fuse_keep_name_ns(request, name, attr, attr_ns);
+    fuse_links_told(request, attr);
     fuse_inode_told(request->front, attr->ino, attr, 1);
     fuse_pins_told(request->front, attr->ino);
     fuse_sure_told(request, attr->ino, attr, 1);
@@ -353,6 +357,7 @@ void fuse_attr_out_encode(struct fuse_request *request, const struct wire_attr *
     *ret_attr = (struct fuse_attr_out){0};
     duration_encode(fuse_keep_attr_ns(request, attr), &ret_attr->attr_valid,
                     &ret_attr->attr_valid_nsec);
+    fuse_links_told(request, attr);
     fuse_inode_told(request->front, request->node, attr, 0);
     fuse_sure_told(request, request->node, attr, 0);
     fuse_attr_encode(attr, &ret_attr->attr);

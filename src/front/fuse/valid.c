@@ -44,7 +44,7 @@ uint64_t fuse_keep_name_ns(const struct fuse_request *request, struct slice name
     const struct client_place place = {request->head.nodeid, name};
     if (name.bytes == 0 || request->node != place.dir) /* D1 in inodes.c */
         return 0;
-    if (request->looked_up != 0 && fuse_is_leaving(front, request->looked_up))
+    if (request->looked_up != 0 && fuse_is_ending(request, FUSE_LEAVES_NAME, request->looked_up))
         return 0; /* C6 in changed.c */
     if (fuse_valid_is_wary(front) &&
         (request->head.opcode == FUSE_READDIRPLUS || request->head.pid == front->valid.thread))

@@ -98,9 +98,10 @@ static void moved_body(void)
     const struct client_place from = place_of("a"), to = place_of("b");
     begin();
     CHECK(give(FUSE_LOOKUP, THREAD, "a"));
-    fuse_leaving_begins(&test.front, &from, &to);
+    const struct fuse_request rename = request_of(FUSE_RENAME, THREAD);
+    struct fuse_ending *leaving = fuse_leaving_begins(&rename, &from, &to);
     CHECK(recall("b"));
-    fuse_leaving_ends(&test.front, &from);
+    fuse_ending_follows(leaving, false);
 }
 
 static void renamed_name_is_forgotten_before_the_answer(void **state)

@@ -471,9 +471,11 @@ static may_yield int reply_file(struct fuse_request *request, struct wire_attr *
         fuse_note_visit(request->front, attr);
     else
         fuse_forget_attr(request, attr->ino);
+    const uint32_t links = fuse_links_brought(request, attr);
     fuse_pins_told(request->front, attr->ino);
     fuse_sure_told(request, attr->ino, attr, 1);
     fuse_attr_encode(attr, &entry.attr);
+    entry.attr.nlink = links;
     entry.attr.ino = fuse_shown_ino(request->front, attr->ino);
     return fuse_reply(request, &entry, sizeof entry);
 }
