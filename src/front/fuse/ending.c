@@ -165,10 +165,21 @@ bool fuse_is_ending(const struct fuse_request *request, enum fuse_ending_kind ki
     return is_ending;
 }
 
-bool fuse_ending_is_due(const struct fuse_front *front, uint64_t ino)
+static struct fuse_ending *due_of(const struct fuse_front *front, uint64_t ino)
 {
     struct htable_node *node = htable_first(&front->endings.by_key[FUSE_LOSES_LINK], ino);
     while (node && list_empty(&container_of(node, struct fuse_ending, node)->doubtful))
         node = htable_next(node);
-    return node != NULL;
+    return node ? container_of(node, struct fuse_ending, node) : NULL;
+}
+
+bool fuse_ending_is_due(const struct fuse_front *front, uint64_t ino)
+{
+    return due_of(front, ino) != NULL;
+}
+
+void fuse_ending_passed(struct fuse_front *front, uint64_t ino)
+{
+    for (struct fuse_ending *ending; (ending = due_of(front, ino));)
+        end(ending);
 }

@@ -35,5 +35,7 @@ void fuse_ending_follows(struct fuse_ending *ending, bool happens);
 bool fuse_is_ending(const struct fuse_request *request, enum fuse_ending_kind kind, uint64_t key);
 /* Has a verb taken a link of the inode, and may Linux have yet to count it down? */
 bool fuse_ending_is_due(const struct fuse_front *front, uint64_t ino);
+/* Another call has the lock of the inode, so Linux has done that. */
+void fuse_ending_passed(struct fuse_front *front, uint64_t ino);
 
 #endif

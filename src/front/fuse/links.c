@@ -78,6 +78,8 @@ void fuse_links_told(const struct fuse_request *request, const struct wire_attr 
     struct fuse_front *front = request->front;
     if (S_ISDIR(attr->mode))
         return;
+    if (request->head.opcode == FUSE_LINK)
+        fuse_ending_passed(front, attr->ino);
     const bool is_sure = attr->nlink >= SEVERAL && (request->head.opcode == FUSE_LINK ||
                                                     fuse_pins_all_forgotten(front, attr->ino));
     const uint32_t links = attr->nlink - (attr->nlink > 0 && fuse_ending_is_due(front, attr->ino));
@@ -92,9 +94,13 @@ uint32_t fuse_links_brought(const struct fuse_request *request, const struct wir
                : attr->nlink;
 }
 
+/* A removal may begin and end before the request has its answer. So the row is lowered now. */
 bool fuse_is_losing_name(const struct fuse_request *request, const struct wire_attr *attr)
 {
-    return !S_ISDIR(attr->mode) && fuse_is_ending(request, FUSE_LOSES_LINK, attr->ino);
+    if (S_ISDIR(attr->mode))
+        return false;
+    least_set(request->front, attr->ino, MIN(attr->nlink, least_of(request->front, attr->ino)));
+    return fuse_is_ending(request, FUSE_LOSES_LINK, attr->ino);
 }
 
 /* Each answer that is dropped for N1 may take the visit's along. So these wait meanwhile. Errors of
@@ -160,7 +166,6 @@ void fuse_losing_ends(struct fuse_request *request, struct fuse_losing losing, i
         return;
     const uint32_t least = least_of(front, losing.ino);
     least_set(front, losing.ino, least - 1);
-    /* N1, for questions that have passed fuse_is_losing_name. */
-    if (fuse_has_inode(request, losing.ino) && least < SEVERAL)
+    if (least < SEVERAL && fuse_has_inode(request, losing.ino)) /* that drops answers under way */
         bring_count(request, losing.ino);
 }

@@ -192,6 +192,8 @@ static void busy_body(void)
     for (uint32_t i = 0; i < 100; i++) {
         link_here(ino, "b");
         unlink_here("b");
+    }
+    for (uint32_t i = 0; i < 100; i++) {
         rename_here(CALLER, "a", "c");
         rename_here(OTHER, "c", "a");
     }
