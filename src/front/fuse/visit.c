@@ -59,6 +59,15 @@
 
 enum { NAME_BYTES = 80 };
 
+/* What a visit does at the inode. */
+enum purpose {
+    LOOKS,  /* it brings attributes */
+    PEEKS,  /* at the kernel's size */
+    LOCKS,  /* for its users */
+    PASSES, /* it takes the lock, and gives it back */
+    SETS,   /* it has no inode, but a node */
+};
+
 struct fuse_visit {
     struct list link; /* in front->visits, until the call has ended */
     struct fuse_front *front;
@@ -69,14 +78,12 @@ struct fuse_visit {
     uint32_t refs;
     uint32_t users;  /* requests that want the lock, or use it */
     uint32_t writer; /* the thread whose call it is to pass; 0: not known */
-    bool passes;
-    bool locks;    /* else it only looks the file up */
+    enum purpose purpose;
     bool may_cut;  /* the look may bring a smaller size */
     bool is_near;  /* it needs the lock of the root no more */
     bool arrived;  /* its last request has come */
     bool withheld; /* the look came, but the size was one that it may not bring */
     bool ended;
-    bool peeks;
     bool is_nameless;
     uint64_t set;                   /* the node that is to get a SETATTR; or 0 */
     const struct client_file *file; /* of a READ, while that waits for the visit (short_read.c) */
@@ -90,6 +97,11 @@ struct fuse_visit {
 static const char *name_of(const struct fuse_visit *visit)
 {
     return visit->attribute + strlen(ATTRIBUTE);
+}
+
+static bool takes_lock(const struct fuse_visit *visit)
+{
+    return visit->purpose == LOCKS || visit->purpose == PASSES;
 }
 
 static void put(struct fuse_visit *visit)
@@ -110,11 +122,11 @@ static may_yield void call_fiber(void *arg)
                              : visit->ino,
         .handle = visit->handle,
         .name = visit->dir || visit->is_nameless ? NULL : name_of(visit),
-        .attribute = visit->locks ? visit->attribute : NULL,
+        .attribute = takes_lock(visit) ? visit->attribute : NULL,
         .shown_ino = fuse_shown_ino(visit->front, visit->ino),
         .writer = visit->writer,
-        .peeks = visit->peeks,
-        .sets = visit->set != 0,
+        .peeks = visit->purpose == PEEKS,
+        .sets = visit->purpose == SETS,
     };
     visit->size = device->visit ? device->visit(device, &errand) : -1;
     list_remove(&visit->link);
@@ -138,18 +150,15 @@ static struct fuse_visit *holder_of(struct fuse_front *front, uint64_t ino)
 {
     struct fuse_visit *visit;
     list_for_each (visit, &front->visits, link) {
-        if (visit->ino == ino && visit->locks && visit->arrived && visit->users > 0)
+        if (visit->ino == ino && visit->purpose == LOCKS && visit->arrived && visit->users > 0)
             return visit;
     }
     return NULL;
 }
 
 /* V5. Names are used again, because the kernel keeps an entry for each. */
-static uint32_t number_for(struct fuse_front *front, uint64_t ino, bool locks)
+static uint32_t free_number(struct fuse_front *front, uint64_t ino)
 {
-    const struct fuse_visit *holder = locks ? NULL : holder_of(front, ino);
-    if (holder)
-        return holder->number;
     uint32_t number = 0;
     while (named(front, ino, number))
         number++;
@@ -157,11 +166,12 @@ static uint32_t number_for(struct fuse_front *front, uint64_t ino, bool locks)
 }
 
 /* The caller puts it. */
-static struct fuse_visit *visit_new(struct fuse_front *front, uint64_t ino, bool locks)
+static struct fuse_visit *visit_numbered(struct fuse_front *front, uint64_t ino,
+                                         enum purpose purpose, uint32_t number)
 {
     struct fuse_visit *visit = mem_alloc(sizeof *visit);
-    *visit = (struct fuse_visit){.front = front, .ino = ino, .refs = 2, .locks = locks};
-    visit->number = number_for(front, ino, locks);
+    *visit = (struct fuse_visit){
+        .front = front, .ino = ino, .number = number, .refs = 2, .purpose = purpose};
     visit->handle = env_entropy_u64() | 1ull << 63; /* among the hashes of snapshots */
     while (front->secret[0] == 0) {
         front->secret[0] = env_entropy_u64();
@@ -176,6 +186,12 @@ static struct fuse_visit *visit_new(struct fuse_front *front, uint64_t ino, bool
     return visit;
 }
 
+/* With a name of its own. */
+static struct fuse_visit *visit_new(struct fuse_front *front, uint64_t ino, enum purpose purpose)
+{
+    return visit_numbered(front, ino, purpose, free_number(front, ino));
+}
+
 /* V3. Returns when *done is true, or the call has ended, or at the deadline. */
 static may_yield void await(struct fuse_visit *visit, const bool *done, uint64_t deadline_ns)
 {
@@ -186,31 +202,29 @@ static may_yield void await(struct fuse_visit *visit, const bool *done, uint64_t
 }
 
 /* V2 */
-static struct fuse_visit *waiter_of(struct fuse_front *front, uint64_t ino, bool passes)
+static struct fuse_visit *waiter_of(struct fuse_front *front, uint64_t ino, enum purpose purpose)
 {
     struct fuse_visit *visit;
     list_for_each (visit, &front->visits, link) {
-        if (visit->ino == ino && visit->locks && visit->passes == passes && !visit->arrived)
+        if (visit->ino == ino && visit->purpose == purpose && !visit->arrived)
             return visit;
     }
     return NULL;
 }
 
-static struct fuse_visit *join(struct fuse_front *front, uint64_t ino, bool passes)
+static struct fuse_visit *join(struct fuse_front *front, uint64_t ino, enum purpose purpose)
 {
-    struct fuse_visit *visit = waiter_of(front, ino, passes);
-    if (visit)
-        visit->refs++;
-    else
-        visit = visit_new(front, ino, true);
-    visit->passes = passes;
+    struct fuse_visit *visit = waiter_of(front, ino, purpose);
+    if (!visit)
+        return visit_new(front, ino, purpose);
+    visit->refs++;
     return visit;
 }
 
 int fuse_visit_lock(struct fuse_front *front, uint64_t ino, uint64_t deadline_ns,
                     struct fuse_visit **ret_visit)
 {
-    struct fuse_visit *visit = join(front, ino, false);
+    struct fuse_visit *visit = join(front, ino, LOCKS);
     visit->users++;
     await(visit, &visit->arrived, deadline_ns);
     if (visit->arrived) {
@@ -225,7 +239,7 @@ int fuse_visit_lock(struct fuse_front *front, uint64_t ino, uint64_t deadline_ns
 
 int fuse_visit_pass(struct fuse_front *front, uint64_t ino, uint32_t writer, uint64_t deadline_ns)
 {
-    struct fuse_visit *visit = join(front, ino, true);
+    struct fuse_visit *visit = join(front, ino, PASSES);
     visit->writer = writer;
     await(visit, &visit->arrived, deadline_ns);
     const int result = visit->arrived ? 0 : visit->ended ? -EOPNOTSUPP : -ERR_TIMED_OUT;
@@ -290,33 +304,28 @@ int fuse_visit_look(struct fuse_front *front, uint64_t ino, bool may_cut, uint64
 {
     if (!await_name(front, ino, deadline_ns))
         return -ERR_TIMED_OUT;
-    struct fuse_visit *visit = visit_new(front, ino, false);
+    const struct fuse_visit *holder = holder_of(front, ino); /* V5 */
+    struct fuse_visit *visit =
+        visit_numbered(front, ino, LOOKS, holder ? holder->number : free_number(front, ino));
     visit->may_cut = may_cut;
     return await_look(visit, deadline_ns);
 }
 
-/* It is numbered like a visit that locks, so that it takes the name of no other one (V5). */
-static struct fuse_visit *nameless_new(struct fuse_front *front, uint64_t ino)
-{
-    struct fuse_visit *visit = visit_new(front, ino, true);
-    visit->locks = false;
-    visit->is_nameless = true;
-    return visit;
-}
-
 int fuse_visit_handle(struct fuse_front *front, uint64_t ino, uint64_t deadline_ns)
 {
-    return await_look(nameless_new(front, ino), deadline_ns);
+    struct fuse_visit *visit = visit_new(front, ino, LOOKS);
+    visit->is_nameless = true;
+    return await_look(visit, deadline_ns);
 }
 
 /* Only a visit by a name makes a request before it has the lock. So a peek tries the other ways. */
 bool fuse_visit_needs_root(struct fuse_front *front, uint64_t ino, uint64_t deadline_ns)
 {
-    struct fuse_visit *visit = waiter_of(front, ino, true);
+    struct fuse_visit *visit = waiter_of(front, ino, PASSES);
     if (!visit || visit->is_near)
         return false;
-    struct fuse_visit *peek = nameless_new(front, ino);
-    peek->peeks = true;
+    struct fuse_visit *peek = visit_new(front, ino, PEEKS);
+    peek->is_nameless = true;
     peek->writer = visit->writer;
     visit->refs++;
     await(peek, &peek->ended, deadline_ns);
@@ -329,7 +338,7 @@ bool fuse_visit_needs_root(struct fuse_front *front, uint64_t ino, uint64_t dead
 
 int fuse_visit_dir(struct fuse_front *front, uint64_t node, uint64_t deadline_ns)
 {
-    struct fuse_visit *visit = visit_new(front, fuse_ino_of(front, node), false);
+    struct fuse_visit *visit = visit_new(front, fuse_ino_of(front, node), LOOKS);
     visit->dir = node;
     return await_look(visit, deadline_ns);
 }
@@ -345,9 +354,8 @@ int fuse_visit_removed(struct fuse_front *front, uint64_t ino)
     const int result = is_dir ? fuse_visit_dir(front, ino, env_now_ns() + VISIT_NS)
                               : fuse_visit_look(front, ino, false, env_now_ns() + VISIT_NS);
     if (result == 0) {
-        struct fuse_visit *visit = visit_new(front, ino, false);
+        struct fuse_visit *visit = visit_new(front, ino, PEEKS);
         visit->dir = is_dir ? ino : 0;
-        visit->peeks = true;
         (void)await_look(visit, env_now_ns() + VISIT_NS); /* by handle, no request arrives */
     }
     fuse_serving_pauses(front);
@@ -357,7 +365,7 @@ int fuse_visit_removed(struct fuse_front *front, uint64_t ino)
 /* It has no inode, so it takes no name from other visits, and they do not wait for it. */
 void fuse_visit_set(struct fuse_front *front, uint64_t node)
 {
-    struct fuse_visit *visit = visit_new(front, 0, false);
+    struct fuse_visit *visit = visit_new(front, 0, SETS);
     visit->set = node;
     visit->is_nameless = true;
     visit->arrived = true; /* no request is its own */
@@ -379,19 +387,18 @@ bool fuse_visit_await_set(struct fuse_front *front, uint64_t node, uint64_t dead
     return true;
 }
 
-/* It takes no lock, but is named like a visit that does: the holder's name may be in use by an
- * earlier visit, which waits for the READ (V5). The caller puts it. */
+/* It does not go by the holder's name. That may be in use by an earlier visit,
+ * which waits for the READ (V5). The caller puts it. */
 static may_yield struct fuse_visit *visit_for_read(struct fuse_front *front,
-                                                   const struct client_file *file, bool peeks,
-                                                   uint64_t end, uint64_t deadline_ns)
+                                                   const struct client_file *file,
+                                                   enum purpose purpose, uint64_t end,
+                                                   uint64_t deadline_ns)
 {
-    struct fuse_visit *visit = visit_new(front, client_file_ino(file), true);
-    visit->locks = false;
+    struct fuse_visit *visit = visit_new(front, client_file_ino(file), purpose);
     visit->is_for_read = true;
-    visit->peeks = peeks;
     visit->file = file;
     visit->end = end;
-    await(visit, peeks ? &visit->ended : &visit->arrived, deadline_ns);
+    await(visit, purpose == PEEKS ? &visit->ended : &visit->arrived, deadline_ns);
     visit->file = NULL;
     return visit;
 }
@@ -412,10 +419,8 @@ static int size_seen(struct fuse_visit *visit, uint64_t *ret_size)
 int fuse_visit_peek(struct fuse_front *front, uint64_t ino, uint32_t writer, uint64_t deadline_ns,
                     uint64_t *ret_size)
 {
-    struct fuse_visit *visit = visit_new(front, ino, true);
-    visit->locks = false;
+    struct fuse_visit *visit = visit_new(front, ino, PEEKS);
     visit->writer = writer;
-    visit->peeks = true;
     await(visit, &visit->ended, deadline_ns);
     return size_seen(visit, ret_size);
 }
@@ -423,20 +428,20 @@ int fuse_visit_peek(struct fuse_front *front, uint64_t ino, uint32_t writer, uin
 int fuse_visit_size(struct fuse_front *front, const struct client_file *file, uint64_t deadline_ns,
                     uint64_t *ret_size)
 {
-    return size_seen(visit_for_read(front, file, true, 0, deadline_ns), ret_size);
+    return size_seen(visit_for_read(front, file, PEEKS, 0, deadline_ns), ret_size);
 }
 
 void fuse_visit_shorten(struct fuse_front *front, const struct client_file *file, uint64_t end,
                         uint64_t deadline_ns)
 {
-    put(visit_for_read(front, file, false, end, deadline_ns));
+    put(visit_for_read(front, file, LOOKS, end, deadline_ns));
 }
 
 static struct fuse_visit *shortening(struct fuse_front *front, uint64_t ino)
 {
     struct fuse_visit *visit;
     list_for_each (visit, &front->visits, link) {
-        if (visit->ino == ino && visit->is_for_read && !visit->peeks && visit->arrived)
+        if (visit->ino == ino && visit->is_for_read && visit->purpose == LOOKS && visit->arrived)
             return visit;
     }
     return NULL;
@@ -536,7 +541,7 @@ static may_yield int look_up_for_read(struct fuse_request *request, struct fuse_
     client_file_attr(visit->file, &attr);
     visit->arrived = true;
     waitq_wake_all(&visit->changed);
-    return reply_file(request, &attr, !visit->peeks && attr.size <= visit->end);
+    return reply_file(request, &attr, visit->purpose == LOOKS && attr.size <= visit->end);
 }
 
 int fuse_visit_lookup(struct fuse_request *request, struct fuse_visit *visit)
@@ -548,9 +553,9 @@ int fuse_visit_lookup(struct fuse_request *request, struct fuse_visit *visit)
     struct wire_attr attr;
     visit->refs++;
     int result = client_getattr(request->front->client, &request->cred, visit->ino, &attr);
-    if (result == 0 && !visit->locks && visit->users > 0)
+    if (result == 0 && !takes_lock(visit) && visit->users > 0)
         fuse_visit_awaits_drops(request->front, visit->ino);
-    const bool tells = result == 0 && !visit->locks && visit->users > 0 &&
+    const bool tells = result == 0 && !takes_lock(visit) && visit->users > 0 &&
                        !fuse_tail_holds_back(request->front, &attr, visit->may_cut);
     visit->is_near |= result == 0;
     visit->arrived = visit->arrived || tells;
