@@ -177,6 +177,26 @@ def build(lab, kind):
 
 
 @lab_check(*KINDS)
+def running(lab, kind):
+    """The FUSE mount runs what the client has just closed, or only reads. The client cannot write to it then."""
+    def start():
+        return subprocess.Popen([f"{lab.here}/cat"], stdin=subprocess.PIPE)
+    mount, program = Mount(lab, kind), read("/bin/cat")
+    guest = mount.guest
+    guest("(fd := os.open('cat', os.O_WRONLY | os.O_CREAT, 0o755)), os.write(fd, open('/bin/cat', 'rb').read())")
+    guest("(reader := os.open('cat', os.O_RDONLY)), os.fsync(fd)")
+    if kind != "3":  # which has no opens
+        check(raises(OSError, start).errno == errno.ETXTBSY, "a program that is open for writing")
+    guest("os.close(fd)")
+    with start():
+        for change in ("os.truncate('cat', 0)", "os.write(os.open('cat', os.O_WRONLY | os.O_SYNC), b'x')"):
+            check(guest(change, errors=(errno.EIO,)) == -errno.EIO, f"{change} of a program that runs")
+        check(read(f"{lab.here}/cat") == program, "the program has changed")
+    mount.shell("echo ended >cat")
+    check(read(f"{lab.here}/cat") == b"ended\n", "a program that has ended")
+
+
+@lab_check(*KINDS)
 def sqlite(lab, kind):
     """Two processes of the client and one at the FUSE mount count in one row."""
     rounds, step = 5, "begin immediate; update t set n = n + 1; commit;"
