@@ -5,8 +5,8 @@
  * waits until the row has it, and others have forgotten the old time.
  * Faults. An answer may be late by any time, and a recall may overtake it. So may a late read.
  * Time. A lease ends only when its mount has told of its reads (K9 in src/client/known.c).
- * Left out. Changes of the file, write leases and delegations. A silent mount and a new primary:
- * the time may come late then.
+ * Left out. Changes of the file, write leases and delegations. A new primary (U6). A silent mount:
+ * its time may come late.
  *
  * Properties.
  *  P1 Who looks after a read has ended sees its time.                            (look, ask)
