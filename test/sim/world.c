@@ -156,6 +156,7 @@ static void tend(struct world *world)
                    error_name(member->fenced ? member->fenced : member->result));
         if (member->fenced == -ERR_WRONG_VERSION || member->result == -ERR_WRONG_VERSION)
             upgrade_refused(world, i);
+        world->stalls.deaths++;
         cluster_crash(&world->cluster, i);
         fiber_sleep(world_between(world, NS_PER_MS, RESTART_MAX_NS));
         cluster_restart(&world->cluster, i);
