@@ -23,6 +23,7 @@ uint64_t fuse_handle_add(struct fuse_handles *handles, struct client_file *file)
     handles->free = row->next_free;
     row->file = file;
     row->is_sized = false;
+    row->questions = 0;
     row->generation++;
     return (uint64_t)row->generation << 32 | index;
 }

@@ -13,6 +13,7 @@ struct fuse_handle {
     bool sync;                /* with O_DSYNC */
     bool writes_plainly;      /* the descriptor can write, and neither appends nor syncs */
     bool is_sized;            /* G7 in sizes.c is done */
+    uint8_t questions;        /* that have come before; it wraps */
     uint32_t generation;
     uint32_t next_free;
 };

@@ -144,6 +144,46 @@ static void cut_before_open_body(void)
     CHECK(kernel_ask_in_vain(FUSE_GETATTR_FH) == 7000 && test.visits == visits);
 }
 
+static uint32_t calls_read; /* in /proc */
+
+static enum fuse_lock_state reader_has_none(const struct fuse_request *request, bool by_file)
+{
+    calls_read++;
+    return FUSE_HAS_NO_LOCK;
+}
+
+/* The file's row is new, and the kernel's size is right. */
+static void reads_begin(void)
+{
+    seeks_begin(O_RDONLY);
+    CHECK(kernel_ask_in_vain(FUSE_GETATTR_FH) == 8000);
+    kernel_reopen(O_RDONLY);
+    displace();
+    test.device.has_lock = reader_has_none;
+    test.visits = calls_read = 0;
+}
+
+/* G7. A short reader costs no visit, and a long one no more reads of /proc. */
+static void reader_body(void)
+{
+    reads_begin();
+    for (uint32_t count = 1; count <= 100; count++)
+        CHECK(kernel_ask_in_vain(FUSE_GETATTR_FH) == 8000 && (count > 4 || test.visits == 0));
+    CHECK(test.visits == 1 && calls_read < 20);
+}
+
+/* G7. Visits that wait for the root do not pile up. */
+static void shut_out_reader_body(void)
+{
+    reads_begin();
+    test.device.visit = root_is_locked;
+    unlocked_ns = env_now_ns() + 10 * NS_PER_S;
+    for (uint32_t count = 0; count < 100; count++)
+        CHECK(kernel_ask_in_vain(FUSE_GETATTR_FH) == 8000);
+    fiber_sleep_until(unlocked_ns + NS_PER_S);
+    CHECK(test.visits == 1);
+}
+
 /* G4. The file grows while a visit brings new rights. */
 static void rights_body(void)
 {
@@ -211,10 +251,11 @@ static void opening_body(void)
 
 static void seeks(void **state)
 {
-    void (*const bodies[])(void) = {no_row_body,     old_answer_body,     growth_body,
-                                    late_store_body, late_writeback_body, rights_body,
-                                    opening_body,    appends_body,        slow_visit_body,
-                                    no_visit_body,   cut_before_open_body};
+    void (*const bodies[])(void) = {no_row_body,         old_answer_body,      growth_body,
+                                    late_store_body,     late_writeback_body,  rights_body,
+                                    opening_body,        appends_body,         slow_visit_body,
+                                    no_visit_body,       cut_before_open_body, reader_body,
+                                    shut_out_reader_body};
     for (uint32_t i = 0; i < ARRAY_COUNT(bodies); i++)
         fake_play(23, bodies[i]);
 }

@@ -41,7 +41,8 @@
  * G6. A growth drops the old pages before it sends its size. Nothing else sends a size meanwhile,
  *     except a READ of G5 and a verb that has the inode's lock.
  * G7. A new row does not know what the kernel had before, and its answer may be dropped. So a visit
- *     looks at the kernel's size once, at the first question by an open file.
+ *     looks at the kernel's size once, at the first lseek. /proc says which call asks. A file that
+ *     is read again and again gets that visit, too: it costs less than /proc then.
  *
  * Crash. The next daemon has no rows of sizes, and other files may displace a row. The client then
  * says whether an open file may have been cut (K7 in client/known.c).
@@ -67,7 +68,10 @@
 #define ASKED_NS NS_PER_MS /* a request was sent so long before we read it, at most */
 #define PEEK_NS  (20 * NS_PER_MS)
 
-enum { SIZE_WAYS = 16 };
+enum {
+    SIZE_WAYS = 16,
+    PEEK_QUESTIONS = 16, /* so many reads of /proc cost as much as a visit */
+};
 
 /* ---- rows ------------------------------------------------------------------------------------ */
 
@@ -495,10 +499,13 @@ bool fuse_finds_cut(struct fuse_request *request, uint64_t fh)
     handle->is_sized = size->is_sure || size->cut;
     if (handle->is_sized)
         return false;
+    const bool asks_often = ++handle->questions == PEEK_QUESTIONS;
+    const bool seeks = fuse_caller_lock(request, true) == FUSE_HAS_LOCK;
+    if (!seeks && !asks_often)
+        return false;
     const int result = fuse_visit_peek(front, ino, 0, env_now_ns() + PEEK_NS, &seen);
     const bool is_late = result == -ERR_TIMED_OUT;
-    if (is_late && (fuse_caller_lock(request, true) != FUSE_HAS_LOCK ||
-                    fuse_visit_handle(front, ino, env_now_ns() + PEEK_NS) == -EOPNOTSUPP))
+    if (is_late && (!seeks || fuse_visit_handle(front, ino, env_now_ns() + PEEK_NS) == -EOPNOTSUPP))
         return false;
     if (size->ino != ino)
         return true;
