@@ -52,8 +52,9 @@
  * visit looks at the kernel's size before a truncation.
  *
  * Limits. After T5, or if no visit is possible, a writer that stands still may zero true bytes.
- * T6 needs a visit, and so does T9 for a file without a row. During T9, mappings and splice(2) may
- * show zeroes behind the old size, and the one more byte.
+ * T6 needs a visit, and so does T9 for a file without a row. During T9, mappings, splice(2) and
+ * reads that are under way may show zeroes behind the old size, and the one more byte. After a
+ * truncation that fails, T9 outlasts the call.
  *
  * Not here. How the kernel is told a size (sizes.c). */
 #include "front/fuse/tail.h"
