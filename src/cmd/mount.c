@@ -309,6 +309,8 @@ int command_umount(const struct command_line *line)
                          .why = result == -EINVAL  ? "no ClaudeFS is mounted there"
                                 : result == -EBUSY ? "files are open there, it is somebody's "
                                                      "working directory, or has another mount on it"
+                                : result == -EPERM ? "only root, or who has mounted it, may do "
+                                                     "that. A user needs fusermount3 for it"
                                                    : strerror(-result),
                          .effect = "nothing was changed",
                          .fix = result == -EBUSY ? "end those programs (fuser -vm PATH), or --force"

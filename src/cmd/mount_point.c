@@ -99,6 +99,19 @@ bool mount_is_awaited(const char *path)
     return awaited;
 }
 
+/* Is the mount on top at this place of our user's making? */
+static bool is_ours(const char *path)
+{
+    struct mount_table table;
+    struct mount_row row;
+    bool ours = false;
+    mount_table_open(&table);
+    while (mount_table_next(&table, &row))
+        ours = strcmp(row.place, path) == 0 ? mount_row_number(&row, "user_id") == getuid() : ours;
+    mount_table_close(&table);
+    return ours;
+}
+
 /* The place of the mount that a path without links lies in. False: that is no ClaudeFS.
  * or_foreign: another user's mount counts, too. He may have put it there to hide a ClaudeFS. */
 static bool mount_around(const char *path, bool or_foreign, char ret_place[PATH_MAX])
@@ -261,7 +274,7 @@ static int run_fusermount(const char *path, enum mount_end how)
     int result = process_run(argv);
     if (result == -EAGAIN && how == MOUNT_END_LAST)
         return process_become(argv);
-    return result <= 0 ? result : result == 127 ? -EPERM : -EBUSY;
+    return result <= 0 ? result : result == 127 || !is_ours(path) ? -EPERM : -EBUSY;
 }
 
 int mount_end(const char *path, enum mount_end how)

@@ -195,6 +195,8 @@ def user(demo):
         run(*tool, "demo", "down", "--dir", place, "--wipe")
     check(not os.path.exists(place), "nothing is left")
     with demo.second_mount() as ours:
+        said = subprocess.run([*tool, "umount", ours], capture_output=True, text=True, check=False)
+        check(said.returncode == 77 and "only root" in said.stderr, f"his umount of root's mount: {said.stderr}")
         forgery(demo, ours)
         escapes(demo, home)
 
