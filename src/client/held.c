@@ -72,9 +72,11 @@ void held_init(struct client_held *held)
 /* H30. A closed file's row may be another file's by now. */
 static void keep_part(const struct client_file *file, bool goes_on)
 {
-    if (file && file->row && file->row->ino == file->inode->ino &&
-        file->row->open_id == file->open_id)
-        __atomic_store_n(&file->row->in_parts, goes_on, __ATOMIC_SEQ_CST);
+    struct client_opened *row = file ? file->row : NULL;
+    if (!row || row->ino != file->inode->ino || row->open_id != file->open_id)
+        return;
+    row->appender = file->inode->held.appender;
+    __atomic_store_n(&row->in_parts, goes_on, __ATOMIC_SEQ_CST);
 }
 
 void held_set_part(struct client_inode *inode, const struct client_file *file)
@@ -221,11 +223,14 @@ uint64_t held_patience_end_ns(const struct client *client)
     return deadline_ns ? deadline_ns : UINT64_MAX;
 }
 
-void held_inherit(struct client_file *file, bool in_parts)
+void held_inherit(struct client_file *file, bool in_parts, uint32_t appender)
 {
-    file->inode->held.shrank = true; /* K7 in known.c */
-    if (in_parts)
-        held_set_part(file->inode, file);
+    struct client_held *held = &file->inode->held;
+    held->shrank = true; /* K7 in known.c */
+    if (!in_parts)
+        return;
+    held->appender = appender;
+    held_set_part(file->inode, file);
 }
 
 static bool inherits_part(const struct client_inode *inode)

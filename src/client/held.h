@@ -91,7 +91,7 @@ may_yield must_check int held_take_pages(struct client_file *file, uint64_t offs
 void held_use(struct client_inode *inode);
 void held_give(struct client_inode *inode);
 /* An earlier process had the file open. Nobody knows what it has held, but for in_parts (H30). */
-void held_inherit(struct client_file *file, bool in_parts);
+void held_inherit(struct client_file *file, bool in_parts, uint32_t appender);
 /* From now on another part of an append by this file may follow. NULL: none may. */
 void held_set_part(struct client_inode *inode, const struct client_file *file);
 /* The file is open for reading and writing now: pages are good only under the write lease. */

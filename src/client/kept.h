@@ -267,10 +267,11 @@ struct client_opened {
     struct wire_cap cap;
     uint32_t volume;
     uint32_t quiet;    /* client_file_quiet */
-    uint64_t in_parts; /* not 0: another part of an append may follow (H30 in held.c) */
+    uint32_t in_parts; /* not 0: another part of an append may follow (H30 in held.c) */
+    uint32_t appender; /* of that append (client_append_by) */
 };
 void client_file_opened(const struct client_file *file, struct client_opened *ret_opened);
-/* The next process will restore the file from this row. The client keeps its in_parts true. */
+/* The next process will restore the file from this row. The client keeps its last two fields. */
 void client_file_keep(struct client_file *file, struct client_opened *row);
 /* The file that an earlier process had open. It is registered again soon. */
 struct client_file *client_file_restore(struct client *client, const struct client_opened *opened);
