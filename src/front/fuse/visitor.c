@@ -13,14 +13,19 @@
  *     name         a mount of the root, and its lock       any regular file
  *
  * A lock and a SETATTR need a writable mount. A writer's descriptor always has one.
+ * The search for it takes long if he has many. So the name comes after his first FEW_DESCRIPTORS.
+ * Only a visit for the lock goes on after that, because it is not repeated meanwhile (V2).
  *
  * Invariants.
  * P1. No other file system gets a handle. It might take the node for an address.
  * P2. The search for a descriptor touches no other file of the writer. Its file system may hang.
+ *     Nor does it read the fdinfo of what has no path. That of an epoll is long, and needs a lock.
  * P3. The thread keeps nothing of the mount after the errand.
+ * P4. A writer's descriptor comes before other places than the mount's own. A visit keeps its
+ *     place busy, and only that of the writer is busy anyway.
  *
- * Limits. The search reads a file of /proc for each descriptor before the right one. Linux shows
- * the inode there since 5.14. */
+ * Limits. Linux shows the inode in fdinfo since 5.14. A writer who swaps descriptors during the
+ * search gets round P2. */
 #include "front/fuse/visitor.h"
 
 #include <dirent.h>
@@ -35,6 +40,8 @@
 
 #include "env/small_file.h"
 #include "front/fuse/fuse_internal.h"
+
+enum { FEW_DESCRIPTORS = 256 };
 
 struct visitor {
     const struct fuse_errand *errand;
@@ -64,14 +71,6 @@ static bool call_at(struct visitor *visitor, int fd)
     close(fd);
     visitor->done = error == 0;
     return error != EROFS;
-}
-
-/* Call fn until it returns true. The table of mounts is read only if the first call fails. */
-static void try_places(struct visitor *visitor, enum fuse_places places,
-                       bool (*fn)(void *context, const char *place))
-{
-    if (!fn(visitor, visitor->mountpoint))
-        fuse_each_place(visitor->device_number, places, fn, visitor);
 }
 
 /* ---- by a handle ----------------------------------------------------------------------------- */
@@ -120,12 +119,13 @@ static bool by_handle(void *context, const char *place)
 /* process: its directory in /proc. number: of the descriptor. */
 static void try_descriptor(struct visitor *visitor, const char *process, const char *number)
 {
-    char path[PATH_MAX];
-    snprintf(path, sizeof path, "%s/fdinfo/%s", process, number);
-    if (small_file_field(path, "ino:", 10, 0) != visitor->errand->shown_ino || /* P2 */
-        (small_file_field(path, "flags:", 8, O_RDONLY) & O_ACCMODE) == O_RDONLY)
-        return;
+    char path[PATH_MAX], info[PATH_MAX], first;
     snprintf(path, sizeof path, "%s/fd/%s", process, number);
+    snprintf(info, sizeof info, "%s/fdinfo/%s", process, number);
+    if ((readlink(path, &first, 1) == 1 && first != '/') || /* P2 */
+        small_file_field(info, "ino:", 10, 0) != visitor->errand->shown_ino ||
+        (small_file_field(info, "flags:", 8, O_RDONLY) & O_ACCMODE) == O_RDONLY)
+        return;
     const int fd = open(path, O_PATH | O_CLOEXEC);
     if (fd >= 0 && fuse_lies_on(fd, visitor->device_number))
         (void)call_at(visitor, fd);
@@ -133,15 +133,19 @@ static void try_descriptor(struct visitor *visitor, const char *process, const c
         close(fd);
 }
 
-static void by_descriptor(struct visitor *visitor)
+static void by_descriptor(struct visitor *visitor, uint32_t count)
 {
     char process[SMALL_FILE_THREAD_PATH], path[SMALL_FILE_THREAD_PATH];
-    DIR *dir = opendir(small_file_of_thread(visitor->errand->writer, "fdinfo", path));
+    DIR *dir = opendir(small_file_of_thread(visitor->errand->writer, "fd", path));
     if (!dir)
         return;
     small_file_of_thread(visitor->errand->writer, ".", process);
-    for (const struct dirent *entry; !visitor->done && (entry = readdir(dir));)
+    for (const struct dirent *entry; !visitor->done && count > 0 && (entry = readdir(dir));) {
+        if (entry->d_name[0] == '.')
+            continue;
         try_descriptor(visitor, process, entry->d_name);
+        count--;
+    }
     closedir(dir);
 }
 
@@ -154,8 +158,10 @@ static bool by_name(void *context, const char *place)
     const struct fuse_errand *errand = visitor->errand;
     char path[PATH_MAX];
     snprintf(path, sizeof path, "%s/%s", place, errand->name);
-    if (errand->attribute)
-        return lremovexattr(path, errand->attribute) == 0 || errno == EOPNOTSUPP;
+    if (errand->attribute) {
+        visitor->done = lremovexattr(path, errand->attribute) == 0 || errno == EOPNOTSUPP;
+        return visitor->done;
+    }
     const int fd = open(path, O_PATH | O_NOFOLLOW | O_CLOEXEC);
     return fd >= 0 && call_at(visitor, fd);
 }
@@ -165,10 +171,14 @@ int64_t fuse_visitor_run(const struct fuse_errand *errand, const char *mountpoin
 {
     struct visitor visitor = {
         .errand = errand, .mountpoint = mountpoint, .device_number = device_number, .size = -1};
-    try_places(&visitor, FUSE_ALL_PLACES, by_handle);
+    const bool has_tried_handle = by_handle(&visitor, mountpoint);
     if (!visitor.done && errand->writer)
-        by_descriptor(&visitor);
-    if (!visitor.done && errand->name)
-        try_places(&visitor, FUSE_ROOT_PLACES, by_name);
+        by_descriptor(&visitor, FEW_DESCRIPTORS);
+    if (!visitor.done && !has_tried_handle) /* P4 */
+        fuse_each_place(device_number, FUSE_ALL_PLACES, by_handle, &visitor);
+    if (!visitor.done && errand->name && !by_name(&visitor, mountpoint))
+        fuse_each_place(device_number, FUSE_ROOT_PLACES, by_name, &visitor);
+    if (!visitor.done && errand->writer && errand->attribute)
+        by_descriptor(&visitor, UINT32_MAX);
     return visitor.size;
 }
