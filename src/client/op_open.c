@@ -397,8 +397,10 @@ static may_yield int close_file(struct client_file *file, uint64_t deadline_ns)
         inode->uses[file->use]--;
     if (inode->files == 0)
         inode->held.pages = false;
-    if (inode->held.part_of == file)
-        client_append_ended(file->client, inode->ino);
+    if (inode->held.part_of == file) { /* an append by another file may have begun */
+        held_set_part(inode, NULL);
+        waitq_wake_all(&inode->held.wait);
+    }
     if (!file->unregistered || inode->files > 0 || inode->behind.end <= META_INLINE_MAX)
         return release_rest(file, was_mixed, deadline_ns);
     fiber_spawn("client-release", release_fiber, file);

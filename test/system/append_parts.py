@@ -7,6 +7,7 @@ import ctypes
 import mmap
 import os
 import platform
+import resource
 import select
 import signal
 import struct
@@ -72,6 +73,25 @@ def records(paths):
         check(sorted(whole) == [b"a" * record] * count + [b"b" * record] * count, f"records of {buffers} times {size} bytes are whole")
 
 
+def flagged_records(tops):
+    """J7. Linux gives RWF_APPEND the end that it knows. The opens of a second program make the mount tell the true one meanwhile."""
+    def append(top, letter):
+        return all(by_flag(open_log(f"{top}/flagged"), [letter * 16] * 600) == size for _ in range(count))
+    size, count, letters = 600 * 16, 120, (b"a", b"b", b"c")
+    put(f"{tops[0]}/flagged", b"")
+    fds = [open_log(f"{top}/flagged") for top in tops]
+    for fd in fds:  # the first call that a mount meets may be torn
+        os.write(fd, bytes(size))
+    for pid in [start(lambda top=top, letter=letter: append(top, letter)) for top, letter in zip(tops + tops, letters)]:
+        end(pid, "an appender")
+    text = read(f"{tops[0]}/flagged")[2 * size:]
+    check(len(text) == 3 * count * size, f"{3 * count * size - len(text)} bytes of appends with RWF_APPEND are lost")
+    check(sorted(text[at:at + size] for at in range(0, len(text), size)) == sorted([letter * size for letter in letters] * count),
+          "records with RWF_APPEND are whole")
+    for fd in fds:
+        os.close(fd)
+
+
 def append_until(path, size, stop, by_new_threads):
     """As dd does behind a pipe, or a loop of such dd. True: it was told to stop in time."""
     fd, block, until = open_log(path), buffer_of(b"a", size), time.monotonic() + 5
@@ -135,9 +155,8 @@ def stalled(paths, slow, write, buffers, size, before=None, after=None):
         os.close(fd)
 
 
-def replace_daemon(demo, pid, blow):
+def replace_daemon(old, pid, blow):
     """H30 in client/held.c"""
-    old = demo.mount_pid()
     os.kill(pid, blow)
     wait_for(lambda: not cluster.start_ticks(old), 20, "the end of the daemon", step=0.001)
 
@@ -193,6 +212,22 @@ def idle_appender(paths):
     os.close(fd)
     note(f"a stat after a large append: {min(times) * 1000:.1f} ms")
     check(max(times) < 4, "a stat does not wait for a part that never comes")
+
+
+def many_descriptors(paths):
+    """The writer is a server. It takes seconds to read all that /proc tells of his descriptors (P2 in visitor.c)."""
+    def write_and_ask():
+        resource.setrlimit(resource.RLIMIT_NOFILE, (4096, 4096))
+        poll = select.epoll()
+        for _ in range(2000):
+            poll.register(os.eventfd(0))
+        for _ in range(2000):
+            os.dup(poll.fileno())
+        os.write(open_log(paths[0]), bytes(1000))
+        began = time.monotonic()
+        os.stat(paths[1])
+        return time.monotonic() - began < 1.5
+    end(start(write_and_ask), "a stat after an append by a program with many descriptors")
 
 
 def daemon_of(demo, name):
@@ -293,6 +328,19 @@ def writable_part(demo, other, slow):
             run("umount", "-l", part)
 
 
+def idle_part(demo, other, slow):
+    """P4 in visitor.c. The root is read-only. A container ends while a visit waits for an append in another one."""
+    with demo.second_mount(name="host") as top, contextlib.ExitStack() as stack:
+        idle, used = parts = [f"{demo.base}/{name}" for name in ("idle", "used")]
+        os.mkdir(f"{top}/shared")
+        for part in parts:
+            os.mkdir(part)
+            run("mount", "--bind", f"{top}/shared", part)
+            stack.callback(run, "umount", "-l", part, ok=None)
+        run("mount", "-o", "remount,bind,ro", top)
+        stalled([f"{used}/log", f"{other}/shared/log"], slow, os.writev, 1, 2 << 20, after=lambda: run("umount", idle))
+
+
 def locked_root(top, other, slow):
     """A mount without handles. A link has the lock of its root, and waits for the append."""
     links = []
@@ -310,26 +358,32 @@ def test():
         put(f"{demo.mnt}/source", b"a")
         slow = f"{slow_top}/source", daemon_of(demo, "slow")
         replaced_log([demo.mnt, other], daemon_of(demo, "other"))
+        flagged_records([demo.mnt, other])
         names = ["plain", "plain2"] if os.geteuid() == 0 else []
         plain = [stack.enter_context(mount_without_handles(demo, name)) for name in names]
         if plain:
             crossed_logs(plain, [daemon_of(demo, name) for name in names])
-        for top in [demo.mnt, stack.enter_context(detached_mount(demo))] + plain[:1]:
+        detached = stack.enter_context(detached_mount(demo))
+        for top in [demo.mnt, detached] + plain[:1]:
             paths = [f"{top}/log", f"{other}/log"]
             records(paths)
             busy_appender(paths)
             idle_appender(paths)
+            many_descriptors(paths)
             stalled(paths, slow, os.writev, 1, 2 << 20)
             stalled(paths, slow, submit, 600, 1)
-        for replace in (lambda: replace_daemon(demo, demo.mount_pid(), signal.SIGKILL),
-                        lambda: replace_daemon(demo, demo.keeper_pid(), signal.SIGUSR2)):
+        for replace in (lambda: replace_daemon(demo.mount_pid(), demo.mount_pid(), signal.SIGKILL),
+                        lambda: replace_daemon(demo.mount_pid(), demo.keeper_pid(), signal.SIGUSR2)):
             for when in "before", "after":
                 stalled([f"{demo.mnt}/log", f"{other}/log"], slow, os.writev, 1, 2 << 20, **{when: replace})
             stalled([f"{demo.mnt}/log", f"{other}/log"], slow, by_flag, 1, 2 << 20, before=replace)
+        daemon = daemon_of(demo, "detached")
+        stalled([f"{detached}/log", f"{other}/log"], slow, os.writev, 1, 2 << 20, before=lambda: replace_daemon(daemon, daemon, signal.SIGKILL))
         killed_mount(demo, other, slow)
         if plain:
             locked_root(plain[0], other, slow)
             writable_part(demo, other, slow)
+            idle_part(demo, other, slow)
 
 
 cluster.main(test)

@@ -27,10 +27,13 @@
  *     waits as in J3. An open in the root may have that lock, and wait for another mount whose
  *     visit is stuck in the same way.
  * J6. All parts of a call come from one thread. So an append by another thread ends the call, and
- *     a visit may go by the descriptor of the last one.
+ *     so does a close by that thread. A visit may go by his descriptor.
+ * J7. A write under the lease alone saves the question to /proc, unless its offset may be an old
+ *     end. It may until the kernel surely has the size, and after any append: the parts of a call
+ *     count on from the end that the kernel knew at its start.
  *
  * Limits. Another mount may write into a call that stands still for 5 s, or after J3 or J5. So it
- * may if the mount's process is replaced during a call whose file was not opened with O_APPEND.
+ * may into the first call with RWF_APPEND that it meets, if J7 has saved the question.
  * J4 goes by the last LOOKUP of the name. That is the wrong file if another mount has replaced the
  * name, and a second thread has found that out just before the request. */
 #include "front/fuse/append.h"
@@ -68,6 +71,15 @@ static bool may_be_cut(const struct fuse_front *front, const struct fuse_write_i
     return !is_direct || in->size >= front->features.io_bytes / PAGE_BYTES;
 }
 
+/* J7. After an earlier daemon's append, the kernel's offset is not the end any more. */
+bool fuse_append_asks(const struct fuse_request *request, const struct fuse_write_in *in)
+{
+    struct client *client = request->front->client;
+    const uint64_t ino = request->head.nodeid;
+    return (in->flags & O_APPEND) || request->again || client_appender(client, ino) != 0 ||
+           client_has_grown(client, ino);
+}
+
 enum fuse_append fuse_append_of(const struct fuse_request *request, struct client_file *file,
                                 const struct fuse_write_in *in, bool is_direct)
 {
@@ -88,11 +100,22 @@ void fuse_append_passed(const struct fuse_request *request, const struct client_
     client_append_ended(request->front->client, fuse_ino_at(request->front, place));
 }
 
+/* J6. A visit between the close and its RELEASE would keep the mount busy. */
+void fuse_append_closed(const struct fuse_request *request)
+{
+    struct client *client = request->front->client;
+    const uint32_t thread = request->head.pid;
+    if (thread != 0 && thread == client_appender(client, request->head.nodeid))
+        client_append_ended(client, request->head.nodeid);
+}
+
 void fuse_append_await(struct fuse_front *front, uint64_t ino)
 {
     const uint64_t end_ns = env_now_ns() + UNVISITED_NS;
-    for (uint64_t part_ns; (part_ns = client_append_part_ns(front->client, ino)) != 0 &&
-                           env_now_ns() < MIN(part_ns + GAP_NS, end_ns);)
-        fiber_sleep(NS_PER_MS);
-    client_append_ended(front->client, ino);
+    for (uint64_t part_ns; (part_ns = client_append_part_ns(front->client, ino)) != 0;) {
+        if (env_now_ns() < MIN(part_ns + GAP_NS, end_ns))
+            fiber_sleep(NS_PER_MS);
+        else
+            client_append_ended(front->client, ino);
+    }
 }

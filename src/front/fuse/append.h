@@ -16,6 +16,9 @@ enum fuse_append {
     FUSE_APPEND_MAY_GO_ON, /* another part of the call may follow */
 };
 
+/* Must fuse_append_of judge this write, even if the client could take it at its offset at once? */
+bool fuse_append_asks(const struct fuse_request *request, const struct fuse_write_in *in);
+
 /* Is this write to go to the file's end? is_direct: it goes around the kernel's pages. The caller
  * goes on to the client without a wait (J1). */
 may_yield enum fuse_append fuse_append_of(const struct fuse_request *request,
@@ -24,6 +27,8 @@ may_yield enum fuse_append fuse_append_of(const struct fuse_request *request,
 /* The request's call has locked the file at this place, so its append has ended (J4). place: by the
  * kernel's node. */
 void fuse_append_passed(const struct fuse_request *request, const struct client_place *place);
+/* The thread closes a descriptor of the file. So his own append has ended. */
+void fuse_append_closed(const struct fuse_request *request);
 /* No visit gets to the file. Wait until its append has probably ended, and say that it has (J3). */
 may_yield void fuse_append_await(struct fuse_front *front, uint64_t ino);
 

@@ -19,7 +19,7 @@ static struct {
     struct fuse_front front;
     struct fuse_device device;
     uint64_t ino;
-    uint64_t fh;
+    uint64_t fh, closed_fh;
     uint8_t reply[256];
     bool locked; /* by a program */
     struct waitq unlocked;
@@ -191,6 +191,64 @@ static void other_thread_body(void)
     CHECK(ends_at(began_ns + 20 * NS_PER_MS));
 }
 
+/* J6. Another thread's close tells nothing. */
+static void close_body(void)
+{
+    start(true);
+    const struct fuse_flush_in in = {.fh = test.fh};
+    serve(FUSE_FLUSH, OTHER_WRITER, slice_of(&in, sizeof in), slice_of("", 0));
+    CHECK(client_append_part_ns(test.front.client, test.ino) != 0);
+    serve(FUSE_FLUSH, WRITER, slice_of(&in, sizeof in), slice_of("", 0));
+    CHECK(ends_at(recall()) && test.named_writer == 0);
+}
+
+/* A first part that has to wait for the server. It may go on, whatever has ended meanwhile. */
+static may_yield void first_part_beside(fiber_fn meanwhile, uint32_t thread)
+{
+    sim_pause(fake.server[0], true);
+    sim_pause(fake.server[1], true);
+    fiber_spawn("meanwhile", meanwhile, NULL);
+    append(thread, PART);
+    CHECK(client_append_part_ns(test.front.client, test.ino) != 0);
+}
+
+static may_yield void resume_fiber(void *arg)
+{
+    fiber_sleep(SOON_NS);
+    sim_pause(fake.server[0], false);
+    sim_pause(fake.server[1], false);
+}
+
+/* J3 is for the call that has had a part, and not for the next one. */
+static void next_call_body(void)
+{
+    start(false);
+    recall();
+    fiber_sleep(20 * NS_PER_MS);
+    first_part_beside(resume_fiber, OTHER_WRITER);
+}
+
+static may_yield void release_fiber(void *arg)
+{
+    const struct fuse_release_in in = {.fh = test.closed_fh};
+    fiber_spawn("resume", resume_fiber, NULL);
+    serve(FUSE_RELEASE, 0, slice_of(&in, sizeof in), slice_of("", 0));
+}
+
+/* Linux does not wait for a RELEASE. So it may come after the thread's next call has begun. */
+static void late_release_body(void)
+{
+    const struct fuse_open_in in = {.flags = O_WRONLY | O_APPEND};
+    struct fuse_open_out out;
+    start(true);
+    serve(FUSE_OPEN, WRITER, slice_of(&in, sizeof in), slice_of("", 0));
+    memcpy(&out, test.reply, sizeof out);
+    test.closed_fh = test.fh;
+    test.fh = out.fh;
+    fiber_sleep(2 * META_LEASE_NS);
+    first_part_beside(release_fiber, WRITER);
+}
+
 /* H30 in client/held.c */
 static void end_body(void)
 {
@@ -206,6 +264,7 @@ static void test_visited(void **state)
     fake_play(20, visited_body);
     fake_play(20, last_part_body);
     fake_play(20, stands_still_body);
+    fake_play(20, close_body);
 }
 
 static void test_unvisited(void **state)
@@ -215,6 +274,16 @@ static void test_unvisited(void **state)
     fake_play(20, other_thread_body);
 }
 
+static void test_next_call(void **state)
+{
+    fake_play(20, next_call_body);
+}
+
+static void test_late_release(void **state)
+{
+    fake_play(20, late_release_body);
+}
+
 static void test_end(void **state)
 {
     fake_play(20, end_body);
@@ -222,8 +291,9 @@ static void test_end(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_visited),
-                                       cmocka_unit_test(test_unvisited),
-                                       cmocka_unit_test(test_end)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_visited), cmocka_unit_test(test_unvisited),
+        cmocka_unit_test(test_next_call), cmocka_unit_test(test_late_release),
+        cmocka_unit_test(test_end)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

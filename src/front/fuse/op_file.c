@@ -230,9 +230,7 @@ static may_yield int write_part(struct fuse_request *request, struct client_file
 {
     if (in->write_flags & FUSE_WRITE_CACHE)
         return fuse_tail_write_back(request, file, in->offset, data);
-    /* After an earlier daemon's append, the kernel's offset is not the end any more. */
-    const bool asks = (in->flags & O_APPEND) || request->again;
-    int result = asks ? 1 : client_write_alone(file, in->offset, data);
+    int result = fuse_append_asks(request, in) ? 1 : client_write_alone(file, in->offset, data);
     if (result != 1)
         return result;
     const enum fuse_append kind = fuse_append_of(request, file, in, is_direct(file, in));
@@ -409,6 +407,7 @@ int fuse_op_flush(struct fuse_request *request)
     result = client_file_error(file);
     client_unlock(file, in.lock_owner);
     if (client_file_access(file) & META_WRITES) { /* Z3 in latch.c */
+        fuse_append_closed(request);
         fuse_latch_await(request);
         fuse_visit_await(request->front, request->head.nodeid);
     }
