@@ -52,8 +52,8 @@
  *     the lease. So until it has ended, writes ask as in H11, and do not wait for the recall.
  * H30. The last process may have ended between two parts of an append (H29 in held_recall.c). It
  *     keeps that lease. The kept row of the file says so from before a part is taken, and no longer
- *     than the lease is ours alone. A recall then waits for the next part, unless a server says that
- *     we were fenced. Writes ask as in H11 meanwhile. */
+ *     than the lease is ours alone. A recall then waits for the next part, unless a server says
+ *     that we were fenced. Writes ask as in H11 meanwhile. */
 #include "client/held_internal.h"
 
 #include "base/assert.h"
