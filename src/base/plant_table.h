@@ -362,7 +362,7 @@ X(FUSE_SIZE_UNGUARDED, "sizes", 4, "the kernel's size grows while a writer has t
 X(FUSE_TAIL_UNMENDED, "sizes", 4, "a page that a write has zeroed by an old size stays")
 X(FUSE_ADDED_UNTOLD, "sizes", 4, "the kernel zeroes what a call adds, without a lease")
 X(FUSE_CUT_UNGUARDED, "sizes", 2, "who learns of a cut zeroes what a writer has copied")
-X(FUSE_STORE_OVERTAKES, "front-fuse-notify", 1, "a late store of a size undoes a cut")
+X(FUSE_STORE_OVERTAKES, "front-fuse-seek", 1, "a late store of a size undoes a cut")
 X(FUSE_GROWTH_UNSHOWN, "front-fuse-notify", 1, "an answer shows a growth that the kernel lacks")
 X(FUSE_SIZE_PUSHED_EARLY, "front-fuse-notify", 1, "a size comes before the old last page is gone")
 X(FUSE_SHORT_READ_EARLY, "sizes", 4, "a read beside a cut gets zeroes up to the old size")
