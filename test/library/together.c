@@ -459,6 +459,8 @@ void case_failure(void)
         IS(memcmp(got, wanted, BLOCK), 0);
     }
     OK(cfs_disconnect(fs));
+    /* The root's group may have a new primary, too. In its first second, a lookup may wait. */
+    OK(cfs_disconnect(connect_with((struct cfs_options){0})));
     fs = connect_with((struct cfs_options){.io_timeout_ms = 1000});
     const int log = OK(cfs_open(fs, "a", O_WRONLY | O_APPEND, 0));
 
