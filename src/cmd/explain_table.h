@@ -318,10 +318,10 @@ EVENT("keeper-start", "The next process of a running mount cannot start.",
 EVENT("keeper-refuse", "No process of a running mount could start for all of io_timeout.",
       "Calls fail with EIO. Open files work again when a process starts, and it sends the writes.",
       "Remove the cause that the lines keeper-start name.")
-EVENT("keeper-unsent", "A mount has ended with writes to send, and without a process for that.",
+EVENT("keeper-unsent", "A mount has ended with writes to send. Servers do not answer, or no process can start.",
       "Its keeper stays, and tries again. Other mounts do not see those writes yet.",
-      "Remove the cause that the lines keeper-start name, and let it reach the servers. SIGQUIT "
-      "ends the keeper, and loses them.")
+      "Let it reach the servers, and remove the cause of any lines keeper-start. Do not shut the "
+      "machine down before. SIGQUIT ends the keeper, and loses them.")
 EVENT("keeper-version", "The newly installed program cannot take over the running mount.",
       "The mount goes on with the old version.", "Unmount and mount again to get the new one.")
 EVENT("keeper-end", "The keeper has given up starting a process for its mount.",
@@ -340,7 +340,7 @@ EVENT("mount-unsent", "The mount has ended before servers had all that programs 
 EVENT(
     "mount-lost", "A mount without a cache_dir has ended before servers had all its writes.",
     "What programs had written last, and not fsynced, may be lost.",
-    "Write those files again. claudefs umount refuses such an end, and cache_dir keeps the writes.")
+    "Write those files again. That takes SIGQUIT, or a killed keeper. cache_dir keeps the writes.")
 EVENT("client-cache",
       "The disk of the mount's cache_dir has failed, was slow, or gave wrong bytes.",
       "The mount reads from the servers instead. Programs get the right bytes.",

@@ -8,7 +8,7 @@
  * files. It starts the daemon, which serves, and sleeps until the daemon has ended.
  *
  *     keeper --starts--> daemon --devices, "ready"--> (socket, read when the daemon has ended)
- *        |<-- unmounted, or it could not mount: the keeper ends with the same exit code
+ *        |<-- unmounted with all sent, or it could not mount: the keeper ends with its exit code
  *        |<-- killed, crashed, ended for another one (SIGUSR2), or could not go on: start the next
  *
  * The daemon leaves in the memory files what the next one needs: its work (front/fuse/keep.c), its
@@ -36,11 +36,11 @@
  * U6. Programs wait for a daemon as they wait for servers: for io_timeout, or for ever with the
  *     option hard. That time counts from the end of the last daemon that has not failed. Then the
  *     keeper answers their calls with EIO, until a daemon serves (front/fuse/deputy.c).
- * U7. The memory has bytes that programs were told are written. After an unmount or SIGTERM the
- *     keeper tries for END_MS more. If the memory still has something for servers, the keeper
- *     *stays*, and goes on trying. Its daemons then wait for servers for ever. Only SIGQUIT makes
- *     it give that up. The log says how much it is. The keeper does not stay for what lies in a
- *     cache_dir, since the next mount needs that directory, and sends it.
+ * U7. The memory has bytes that programs were told are written. After an unmount or SIGTERM, a
+ *     daemon has its last flush, or the keeper tries for END_MS to start one. If the memory still
+ *     has something for servers, the keeper *stays*. Its daemons then wait for servers for ever.
+ *     Only SIGQUIT makes it give that up. The log says how much it is. The keeper does not stay for
+ *     what lies in a cache_dir, since the next mount needs that directory, and sends it.
  * U8. A keeper that stays must not keep programs waiting where nobody will answer. So it *lets go*
  *     of the device when a daemon has ended the mount, or has died with the option fuse_uring
  *     (front/fuse/queues.c). Linux then fails all calls. That needs no rights, and no unmount.
@@ -489,7 +489,7 @@ static bool must_stay(struct keeper *keeper)
     if (!keeper->stays)
         log_error("keeper-unsent",
                   "path=%s unsent=\"%s\" effect=\"the keeper stays until a daemon sends them\" "
-                  "fix=\"let it start one, and reach servers; kill -QUIT %d loses them\"",
+                  "fix=\"let it start one that reaches servers; kill -QUIT %d loses them\"",
                   keeper->serve->path, unsent, keeper->pid);
     keeper->stays = true;
     return true;
@@ -555,11 +555,10 @@ static int judge(struct keeper *keeper, const struct life *life)
         return code;
     if (!keeper->ready)
         return give_up(keeper, "the daemon died before the mount was ready");
-    if (code == EX_TEMPFAIL && keeper->stays) {
-        if (keeper->may_lose)
-            return give_up(keeper, "SIGQUIT");
+    if (code == EX_TEMPFAIL && keeper->may_lose)
+        return give_up(keeper, "SIGQUIT");
+    if (code == EX_TEMPFAIL && (keeper->stays || (is_ending(keeper) && must_stay(keeper))))
         let_go(keeper);
-    }
     if (code == EX_TEMPFAIL) {
         try_anew(keeper); /* perhaps there is another program by now */
         keeper->fds.crashed = false;

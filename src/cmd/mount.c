@@ -281,13 +281,14 @@ static int await_sent(const char *path)
         return EX_OK;
     return report_error(
         EX_TEMPFAIL,
-        &(struct report){
-            .what = "cannot unmount",
-            .where = path,
-            .why = result < 0 ? "its process does not answer, and may have writes to send"
-                              : report_text("servers have not got %s", told.unsent),
-            .effect = "nothing was changed",
-            .fix = "try again when servers answer and no program writes; --force may lose them"});
+        &(struct report){.what = "cannot unmount",
+                         .where = path,
+                         .why = result < 0
+                                    ? "its process does not answer, and may have writes to send"
+                                    : report_text("servers have not got %s", told.unsent),
+                         .effect = "nothing was changed",
+                         .fix = "try again when servers answer and no program writes; with "
+                                "--force, the keeper stays to send them"});
 }
 
 int command_umount(const struct command_line *line)

@@ -298,8 +298,8 @@ int mount_serve(const struct mount_serve *serve)
     }
     if (result >= 0)
         result = session_run("mount", serve_fiber, &serving);
-    if (result == 0 && serve->keeper_stays && !serving.is_alone && kept_has_unsent(serving.kept))
-        result = 1; /* a signal has ended it; the keeper decides */
+    if (result == 0 && !mount_cache_keeps() && !serving.is_alone && kept_has_unsent(serving.kept))
+        result = 1; /* U7 in keeper.c */
     if (result == 0)
         tell_loss(&serving);
     if (result <= 0)

@@ -193,13 +193,13 @@ def after_blackout(demo, mount):
 
 
 def umount_asks(demo):
-    """Without a cache_dir, an unmount would lose what is not sent."""
+    """Without a cache_dir, only the keeper has what is not sent. SIGQUIT gives it up."""
     with demo.second_mount(name="plain") as mnt:
         keeper = demo.keeper_pid("plain")
         with unsent(demo, types.SimpleNamespace(mnt=mnt), ["log"]):
             said = cluster.complaint(75, CLAUDEFS, "umount", mnt)
             check("9000 bytes" in said, f"umount says what it would lose: {said}")
-            os.kill(keeper, signal.SIGTERM)
+            os.kill(keeper, signal.SIGQUIT)
             wait_for(lambda: start_ticks(keeper) is None, 20, "the mount to end")
     check(b"mount-lost" in read(os.path.join(demo.dir, "plain.log")), "the log says what is lost")
 

@@ -430,6 +430,9 @@ class Cluster:
             return
         self.keep_logs()
         self.halt()
+        for name in os.listdir(self.base):  # keepers of further mounts would stay for the servers
+            if name.endswith(".pid"):
+                self.end(os.path.join(self.base, name), signal.SIGKILL, os.killpg)
         if not os.path.ismount(self.mnt):
             shutil.rmtree(self.base, ignore_errors=True)
 

@@ -308,19 +308,22 @@ class Mount:
         self.path = os.path.join(demo.scratch, name)
         pid_file = self.path + ".pid"
         os.mkdir(self.path)
+        self.log = os.path.join(demo.dir, "mount.log")
         run(CLAUDEFS, "mount", demo.addresses, self.path, "-o", f"io_timeout={IO_TIMEOUT:g}s,{options}",
-            "--log", os.path.join(demo.dir, "mount.log"), "--pid-file", pid_file)
+            "--log", self.log, "--pid-file", pid_file)
         with open(pid_file) as file:
             self.pid = int(file.read().split()[0])
 
     def end(self, how, command=None):
-        """By a command, or by SIGTERM."""
+        """By a command, or by SIGTERM. The keeper stays if servers were stopped before they had the last write."""
+        def has_ended():
+            return cluster.start_ticks(self.pid) is None or f"keeper-unsent path={self.path} " in cluster.read_text(self.log)
         begin = time.monotonic()
         if command:
             run(*command, self.path, timeout=4 * END)
         else:
             os.kill(self.pid, signal.SIGTERM)
-        wait_for(lambda: cluster.start_ticks(self.pid) is None, 4 * END, f"the end after {how}")
+        wait_for(has_ended, 4 * END, f"the end after {how}")
         seconds = time.monotonic() - begin
         note(f"{how}: the mount's process ended after {seconds:.2f} s")
         check(seconds < END, f"{how}: that took {seconds:.2f} s")
@@ -328,7 +331,7 @@ class Mount:
     def clean(self):
         subprocess.run(["umount", "-l", self.path], stderr=subprocess.DEVNULL, check=False)
         if cluster.start_ticks(self.pid) is not None:
-            os.kill(self.pid, signal.SIGKILL)
+            os.killpg(self.pid, signal.SIGKILL)
 
 
 def is_free(file):

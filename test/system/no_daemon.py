@@ -344,6 +344,36 @@ def without_servers():
         check(re.search(r'mount-lost .* lost="\d00000 bytes', cluster.read_text(quitting.log)), "the log says what SIGQUIT loses")
 
 
+def unmounted_in_outage():
+    """No daemon dies. Mounts end with bytes to send, and servers are back only after that. The scene has servers of its own."""
+    demo = Cluster(nodes=1, copies=1, size="1G")
+    with contextlib.ExitStack() as stack:
+        plain, forced, busy, quitting = every = [stack.enter_context(Mount(demo, name, "rw")) for name in ("plain", "forced", "busy", "quitting")]
+        for mount in every:
+            os.write(mount.file, DATA)
+            os.fsync(mount.file)
+        with contextlib.ExitStack() as stops:
+            for mount in every:
+                os.write(mount.file, DATA)  # the lease is fresh now
+            stop_servers(demo, stops)
+            for mount in every:
+                os.write(mount.file, DATA)
+            for mount, command in (plain, ["umount"]), (forced, [CLAUDEFS, "umount", "--force"]):
+                os.close(mount.file)
+                run(*command, mount.path, timeout=END)
+            os.kill(busy.keeper, signal.SIGTERM)
+            os.kill(quitting.keeper, signal.SIGQUIT)
+            for mount in plain, forced, busy:
+                mount.await_log("keeper-unsent")
+            wait_for(lambda: cluster.error_of(lambda: os.fsync(busy.file)) == errno.ENOTCONN, 20, "an open file to fail for good")
+            quitting.await_end()
+        for mount in plain, forced, busy:
+            mount.await_end()
+            mount.has_arrived()
+            check("mount-lost" not in cluster.read_text(mount.log), f"{mount.name}: the log tells of a loss")
+        check(re.search(r'mount-lost .* lost="\d00000 bytes', cluster.read_text(quitting.log)), "the log says what SIGQUIT loses")
+
+
 def only_time(demo):
     """Servers have the bytes of a write, and lack its time."""
     with Mount(demo, "time", "hard") as mount:
@@ -487,6 +517,7 @@ def test():
         for scene, *arguments in scenes:
             stack.enter_context(forks.meanwhile(scene, demo, *arguments))
         without_servers()
+        unmounted_in_outage()
 
 
 cluster.own_mount_table()

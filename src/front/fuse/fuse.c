@@ -692,7 +692,7 @@ static may_yield void front_drain(struct fuse_front *front)
     if (front->serving > 0)
         log_warn("fuse-end", "requests=%u effect=\"%s\"", front->serving,
                  front->leaves ? "left to the next daemon" : "abandoned");
-    if (!front->leaves)
+    if (!front->leaves && !kept_has_unsent(client_kept(front->client))) /* else another may go on */
         client_leave(front->client);
 }
 
