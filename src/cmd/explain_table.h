@@ -318,7 +318,8 @@ EVENT("keeper-start", "The next process of a running mount cannot start.",
 EVENT("keeper-refuse", "No process of a running mount could start for all of io_timeout.",
       "Calls fail with EIO. Open files work again when a process starts, and it sends the writes.",
       "Remove the cause that the lines keeper-start name.")
-EVENT("keeper-unsent", "A mount has ended with writes to send. Servers do not answer, or no process can start.",
+EVENT("keeper-unsent",
+      "A mount has ended with writes to send. Servers do not answer, or no process can start.",
       "Its keeper stays, and tries again. Other mounts do not see those writes yet.",
       "Let it reach the servers, and remove the cause of any lines keeper-start. Do not shut the "
       "machine down before. SIGQUIT ends the keeper, and loses them.")
