@@ -51,16 +51,15 @@
  * (locker.c).
  *
  * Limits. KEPT_CALLS calls per request; beyond that the oldest is forgotten, and would happen again
- * (a hole over more than 32 MiB). A modification time that was not yet sent is lost if another
- * inode took its place in the table. If servers lost changes of the dead process, one fsync tells,
- * and not one for each file. If an fsync of the dead process had told already, another one tells
- * again. */
+ * (a hole over more than 32 MiB). A modification time that was not yet sent is lost if a later
+ * inode found none of its KEPT_MTIME_WAYS rows free. If servers lost changes of the dead process,
+ * one fsync tells, and not one for each file. If an fsync of the dead process had told already,
+ * another one tells again. */
 #include "client/client_internal.h"
 
 #include <string.h>
 
 #include "base/assert.h"
-#include "base/hash.h"
 #include "base/mem.h"
 #include "base/plant.h"
 #include "format/wire_snapshot.h"
@@ -548,7 +547,7 @@ uint64_t kept_open_id(struct client *client)
 static struct kept_mtime *mtime_row(const struct client_inode *inode)
 {
     struct client_kept *kept = inode->client->options.kept;
-    return kept ? &kept->mtimes[hash_u64(inode->ino) % KEPT_MTIMES] : NULL;
+    return kept ? kept_mtime_row(kept, inode->ino) : NULL;
 }
 
 void kept_mtime_note(const struct client_inode *inode)

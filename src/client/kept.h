@@ -73,7 +73,7 @@ struct kept_mtime {
     uint64_t change; /* of the inode then */
     uint32_t unsure; /* as in struct client_inode */
 };
-enum { KEPT_MTIMES = 4096 };
+enum { KEPT_MTIMES = 4096, KEPT_MTIME_WAYS = 16 /* rows that an inode may get */ };
 
 /* A read of which no server knows yet (accessed.c). */
 struct kept_read {
@@ -221,6 +221,8 @@ struct kept_unsent kept_unsent(const struct client_kept *kept);
 void kept_unsent_add_runs(struct kept_unsent *unsent, const struct kept_run runs[KEPT_RUNS]);
 void kept_unsent_add_batch(struct kept_unsent *unsent, const struct kept_batch *batch);
 void kept_unsent_add_times(struct kept_unsent *unsent, const struct kept_mtime rows[KEPT_MTIMES]);
+/* The inode's row; else a free one; else that of another inode. */
+struct kept_mtime *kept_mtime_row(struct client_kept *kept, uint64_t ino);
 /* Is there any of that, times included? */
 bool kept_has_unsent(const struct client_kept *kept);
 /* Another mount is to continue the session, perhaps after a restart of the machine. It calls

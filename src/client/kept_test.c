@@ -544,6 +544,27 @@ static void mtime_body(void)
     CHECK(fake.calls[RPC_GROW] == sent + 2);
 }
 
+/* A thousand times wait, and the next process finds all of them. */
+static void many_mtimes_body(void)
+{
+    enum { FILES = 1000 };
+    struct client *client = next_client();
+    uint32_t found = 0;
+    for (uint64_t ino = 1000; ino < 1000 + FILES; ino++) {
+        struct client_inode *inode = client_inode_take(client, ino);
+        client_inode_lazy_mtime(inode, (struct file_time){ino});
+        client_inode_put(inode);
+    }
+    client = next_client();
+    for (uint64_t ino = 1000; ino < 1000 + FILES; ino++) {
+        struct client_inode *inode = client_inode_find(client, ino);
+        found += inode && inode->mtime_lazy.ns == ino;
+        if (inode)
+            client_inode_told(inode, inode->mtime_lazy, (struct file_time){0});
+    }
+    CHECK(found == FILES && !kept_has_unsent(session));
+}
+
 /* Numbers never come twice in a session. */
 static void numbers_body(void)
 {
@@ -634,6 +655,7 @@ static void fsync_covers(void **state)
 static void mtime(void **state)
 {
     run(mtime_body);
+    run(many_mtimes_body);
 }
 
 static void locks(void **state)

@@ -2,6 +2,22 @@
 /* What the kept memory has for servers (theory in kept.c). No client is needed to look. */
 #include "client/kept.h"
 
+#include "base/hash.h"
+
+struct kept_mtime *kept_mtime_row(struct client_kept *kept, uint64_t ino)
+{
+    const uint32_t first = (uint32_t)(hash_u64(ino) % KEPT_MTIMES);
+    struct kept_mtime *spare = NULL;
+    for (uint32_t i = 0; i < KEPT_MTIME_WAYS; i++) {
+        struct kept_mtime *row = &kept->mtimes[(first + i) % KEPT_MTIMES];
+        if (row->ino == ino)
+            return row;
+        if (row->ino == 0 && !spare)
+            spare = row;
+    }
+    return spare ? spare : &kept->mtimes[first];
+}
+
 void kept_unsent_add_runs(struct kept_unsent *unsent, const struct kept_run runs[KEPT_RUNS])
 {
     for (const struct kept_run *run = runs; run < runs + KEPT_RUNS; run++) {

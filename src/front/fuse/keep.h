@@ -23,7 +23,7 @@ enum {
     KEEP_CLOSED = 1024,   /* more than a client has to tell, unless a group is silent */
     KEEP_CRASHES_MAX = 3, /* then a request is answered with EIO */
     KEEP_WRITTEN = 4096,  /* above all errors */
-    KEEP_VERSION = 26,    /* of these structs: +1 with each change of a field */
+    KEEP_VERSION = 27,    /* of these structs: +1 with each change of a field */
 };
 
 enum keep_state {
