@@ -328,6 +328,9 @@ int demo_unmount(const struct demo *demo)
         (void)mount_end(demo->mount, MOUNT_END_FORCE); /* seen below: its process ends */
     }
     if (!process_wait_gone(&process, UNMOUNT_TIMEOUT_MS)) {
+        fprintf(stderr,
+                "claudefs: %s: its process is killed; writes that it has not sent are lost\n",
+                demo->mount);
         (void)process_signal_group(&process, SIGKILL); /* looked at below */
         if (!process_wait_gone(&process, UNMOUNT_TIMEOUT_MS))
             return report_error(

@@ -269,26 +269,17 @@ int command_mount(const struct command_line *line)
     return fstab ? mount_start_for_good(&start) : mount_start(&start);
 }
 
-/* Linux does not ask a mount before it unmounts it, so we do. An exit code. */
-static int await_sent(const char *path)
+const char *mount_await_sent(const char *path)
 {
     const uint64_t until_ms = process_now_ms() + SEND_WAIT_MS;
     struct mount_told told;
     int result;
     while ((result = mount_hear(path, &told)) == 0 && told.unsent[0] && process_now_ms() < until_ms)
         usleep(SEND_PAUSE_US);
-    if (result != -ETIMEDOUT && (result < 0 || !told.unsent[0]))
-        return EX_OK;
-    return report_error(
-        EX_TEMPFAIL,
-        &(struct report){.what = "cannot unmount",
-                         .where = path,
-                         .why = result < 0
-                                    ? "its process does not answer, and may have writes to send"
-                                    : report_text("servers have not got %s", told.unsent),
-                         .effect = "nothing was changed",
-                         .fix = "try again when servers answer and no program writes; with "
-                                "--force, the keeper stays to send them"});
+    if (result == -ETIMEDOUT)
+        return "its process does not answer, and may have writes to send";
+    return result == 0 && told.unsent[0] ? report_text("servers have not got %s", told.unsent)
+                                         : NULL;
 }
 
 int command_umount(const struct command_line *line)
@@ -297,9 +288,16 @@ int command_umount(const struct command_line *line)
     if (!path)
         return EX_NOINPUT;
     const bool force = command_flag(line, "force");
-    const int exit_code = force || !mount_present(path) ? EX_OK : await_sent(path);
-    if (exit_code != EX_OK)
-        return exit_code;
+    const char *why = force || !mount_present(path) ? NULL : mount_await_sent(path);
+    if (why)
+        return report_error(
+            EX_TEMPFAIL,
+            &(struct report){.what = "cannot unmount",
+                             .where = path,
+                             .why = why,
+                             .effect = "nothing was changed",
+                             .fix = "try again when servers answer and no program writes; with "
+                                    "--force, the keeper stays to send them"});
     int result = mount_end(path, force ? MOUNT_END_FORCE : MOUNT_END_ORDERLY);
     if (result == 0)
         return EX_OK;

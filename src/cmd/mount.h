@@ -19,6 +19,10 @@ must_check int mount_start(const struct mount_start *start);
 /* The same, and a line in /etc/fstab. path need not exist. Done already is no error. */
 must_check int mount_start_for_good(const struct mount_start *start);
 
+/* Linux does not ask a mount before it unmounts it, so we do. Waits up to 3 s until the mount has
+ * sent its writes. Returns why some may be unsent, or NULL. */
+const char *mount_await_sent(const char *path);
+
 /* As a helper of mount(8), for `mount -t claudefs` and /etc/fstab: argv is that of
  * mount.claudefs. Returns an exit code of mount(8). */
 int mount_helper(int argc, char **argv);

@@ -33,6 +33,7 @@
 #include "cmd/export_folder.h"
 #include "cmd/fstab.h"
 #include "cmd/keys.h"
+#include "cmd/mount.h"
 #include "cmd/mount_point.h"
 #include "cmd/report.h"
 #include "cmd/serve.h"
@@ -143,6 +144,20 @@ static int remove_gateway(const struct traces *traces)
     return exit_code;
 }
 
+/* A keeper would stay for such writes, while its server, its key and its program go. */
+static int await_mounts(const struct traces *traces, bool force)
+{
+    for (uint32_t i = 0; i < traces->mount_count; i++) {
+        const char *place = report_safe(traces->mounts[i]);
+        const char *why = mount_await_sent(traces->mounts[i]);
+        if (why && !force)
+            return refuse(EX_TEMPFAIL, place, why, "try again when servers answer, or add --force");
+        if (why)
+            printf("%s: %s; its keeper stays for them until kill -QUIT\n", place, why);
+    }
+    return EX_OK;
+}
+
 static int remove_traces(const struct traces *traces)
 {
     for (uint32_t i = 0; i < traces->mount_count; i++) {
@@ -212,6 +227,8 @@ int command_uninstall(const struct command_line *line)
     if (command_flag(line, "dry-run"))
         return EX_OK;
     exit_code = command_flag(line, "yes") ? EX_OK : confirm();
+    if (exit_code == EX_OK)
+        exit_code = await_mounts(traces, command_flag(line, "force"));
     if (exit_code == EX_OK)
         exit_code = remove_traces(traces);
     if (exit_code == EX_OK)

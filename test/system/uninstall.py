@@ -140,6 +140,25 @@ def not_ours(base):
         kill_servers([pattern, *others])
 
 
+def unsent(client, server, mnt):
+    """A machine that only mounts has writes for a server that is away."""
+    said = server("init", "--size", "1G", *server.named).split()
+    client("mount", said[said.index("address") + 1], mnt)
+    pid = server_pid(server.folder)
+    with open(os.path.join(mnt, "file"), "wb", buffering=0) as file:
+        file.write(bytes(100000))
+        os.fsync(file.fileno())
+        file.write(bytes(100000))  # the lease is fresh now
+        os.kill(pid, signal.SIGSTOP)
+        file.write(bytes(100000))
+    try:
+        check("servers have not got" in client.uninstall("--yes", code=75) and mounts(mnt), "unsent writes stop it")
+    finally:
+        os.kill(pid, signal.SIGCONT)
+    client.uninstall("--yes")
+    server.uninstall("--yes", "--force")
+
+
 def last(first, mnt):
     """A cluster of one server, and the whole machine."""
     said = first("init", "--size", "1G", "--encrypt").split()
@@ -194,6 +213,7 @@ def test():
             os.kill(server_pid(FIRST), signal.SIGSTOP)
             first.uninstall("--yes", "--force")  # a server that hangs
             last(first, mnt)
+            unsent(first, fourth, mnt)
         finally:
             run("umount", "-l", mnt, ok=None)
             kill_servers(folders + [folders[3] + "/device2"])
