@@ -34,8 +34,8 @@
  * Failures. The client is silent for so long that servers fence it: others may have written to the
  * file before it hears of that. Then ship.c gets the lease again and looks: if nobody has, the
  * bytes are sent late; else appended bytes go to the new end, and others are lost with an error.
- * Servers do not answer within io_timeout: lost, with an error. The machine dies: up to
- * BEHIND_SHIP_NS of writes are gone, as with any file system, unless they were fsynced.
+ * Servers do not answer within io_timeout: lost, with an error, unless the mount has ended. The
+ * machine dies: up to BEHIND_SHIP_NS of writes are gone, unless they were fsynced.
  *
  * Limits. KEPT_RUNS. Where servers have little room left (scarce_bytes), writes wait for their
  * answer, so that programs hear of ENOSPC in time. */

@@ -96,7 +96,7 @@ uint64_t client_deadline_ns(const struct client *client, uint64_t now_ns)
 {
     const struct client_patience *patience = client_patience_now();
     uint64_t until_ns = patience ? env_after_stop(patience->until_ns) : 0;
-    if (client->options.hard)
+    if (client->options.hard || client->options.outlasts)
         return until_ns;
     uint64_t deadline_ns = now_ns + client->options.io_timeout_ns;
     return until_ns ? MIN(deadline_ns, until_ns) : deadline_ns;
@@ -186,8 +186,15 @@ static void mark_retry(const struct map_ask *ask)
         *ask->retry_flags |= ask->retry_flag;
 }
 
-/* map_ask, repeated if the process was stopped at its deadline. Earlier attempts may have
- * arrived, so they go on counting. */
+/* Does it carry what programs were told is written, and could none of them hear of a failure? */
+static bool must_arrive(const struct client *client, const struct map_ask *ask)
+{
+    return client->options.outlasts && !client_patience_now() &&
+           (ask->type == RPC_OBJ_WRITE || ask->type == RPC_INLINE_WRITE || ask->type == RPC_GROW);
+}
+
+/* map_ask, repeated if the process was stopped at its deadline, or has begun to end before it.
+ * Earlier attempts may have arrived, so they go on counting. */
 static may_yield int ask_awake(struct client *client, struct map_ask *ask)
 {
     for (uint32_t attempts = 0;; attempts = ask->attempts) {
@@ -196,6 +203,8 @@ static may_yield int ask_awake(struct client *client, struct map_ask *ask)
             mark_retry(ask);
         const int result = map_ask(&client->asker, ask);
         ask->attempts += attempts;
+        if (result == -ERR_TIMED_OUT && must_arrive(client, ask))
+            ask->deadline_ns = 0;
         if (result != -ERR_TIMED_OUT || client_is_due(ask->deadline_ns))
             return result;
     }

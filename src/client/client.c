@@ -280,6 +280,8 @@ static may_yield void flush_to_end(struct client *client, bool has_next)
     uint64_t deadline_ns = env_now_ns() + END_NS;
     if (!has_next)
         client->flushed_until_ns = UINT64_MAX; /* programs may still write */
+    if (!has_next && client->options.kept)
+        client->options.outlasts = true; /* a later process sends what this one cannot */
     if (behind_has_runs(client) || lazy_find(client) || writer_find(client, has_next)) {
         struct flush_all *flush = mem_zalloc(sizeof *flush);
         flush->client = client;

@@ -36,6 +36,7 @@ struct client_options {
     bool nodiratime; /* or not that of directories */
     bool no_times;   /* most overwrites change no times (relaxed.c) */
     bool true_root;  /* client_getattr of the root waits for servers like that of any inode */
+    bool outlasts;   /* its programs have gone: writes do not time out; client_flush_all sets it */
     /* What the next process needs to continue the session of this one (kept.h); NULL: there will be
      * none. Its session is that of the rpc's identity. */
     struct client_kept *kept;
@@ -95,6 +96,7 @@ struct client_stats {
     uint64_t calls;   /* RPCs sent */
     uint64_t repeats; /* of these, sent again after a failure */
     uint64_t timeouts;
+    uint64_t late_losses;  /* of acknowledged changes, with the option outlasts */
     uint64_t recalls;      /* of leases, by servers */
     uint64_t late_recalls; /* of pages: they took CLIENT_PAGES_NS */
     uint64_t checksum_errors;

@@ -111,6 +111,7 @@ void losses_restore(struct client *client)
 void loss_count(struct client *client)
 {
     client->unsynced.losses++;
+    client->stats.late_losses += client->options.outlasts;
     if (client->options.kept)
         client->options.kept->loss_unsynced = 1;
 }

@@ -318,10 +318,15 @@ EVENT("keeper-start", "The next process of a running mount cannot start.",
 EVENT("keeper-refuse", "No process of a running mount could start for all of io_timeout.",
       "Calls fail with EIO. Open files work again when a process starts, and it sends the writes.",
       "Remove the cause that the lines keeper-start name.")
-EVENT("keeper-unsent", "A mount has ended with writes to send. Servers do not answer, or no process can start.",
+EVENT("keeper-unsent",
+      "A mount has ended with writes to send. Servers do not answer, or no process can start.",
       "Its keeper stays, and tries again. Other mounts do not see those writes yet.",
       "Let it reach the servers, and remove the cause of any lines keeper-start. Do not shut the "
       "machine down before. SIGQUIT ends the keeper, and loses them.")
+EVENT("keeper-refused", "A mount has ended with writes to send, and servers refuse its key.",
+      "Its keeper stays, and sends nothing. Other mounts do not see those writes.",
+      "Put a valid key into the file that the mount has used, and send SIGUSR2 to the keeper. "
+      "SIGQUIT ends the keeper, and loses them.")
 EVENT("keeper-version", "The newly installed program cannot take over the running mount.",
       "The mount goes on with the old version.", "Unmount and mount again to get the new one.")
 EVENT("keeper-end", "The keeper has given up starting a process for its mount.",
@@ -337,10 +342,10 @@ EVENT("mount-cache", "A file in the mount's cache_dir cannot be made or used any
 EVENT("mount-unsent", "The mount has ended before servers had all that programs have written.",
       "Those writes lie in its cache_dir. Other mounts do not see them yet.",
       "Mount the same cluster again with that cache_dir, before others change these files.")
-EVENT(
-    "mount-lost", "A mount without a cache_dir has ended before servers had all its writes.",
-    "What programs had written last, and not fsynced, may be lost.",
-    "Write those files again. That takes SIGQUIT, or a killed keeper. cache_dir keeps the writes.")
+EVENT("mount-lost", "A mount has ended, and some of its writes will never reach the servers.",
+      "What programs had written last, and not fsynced, may be lost.",
+      "Write those files again. Causes are SIGQUIT, a killed keeper, a full cluster, or another "
+      "mount that has changed the same files meanwhile.")
 EVENT("client-cache",
       "The disk of the mount's cache_dir has failed, was slow, or gave wrong bytes.",
       "The mount reads from the servers instead. Programs get the right bytes.",

@@ -30,6 +30,7 @@
 
 #define CONNECT_TIMEOUT_NS (10 * NS_PER_S)
 #define STOP_NS            (2 * NS_PER_S)
+#define KEY_LOOK_NS        (200 * NS_PER_MS)
 
 struct serving {
     const struct mount_serve *serve;
@@ -150,6 +151,32 @@ static may_yield void figures_fiber(void *arg)
         fuse_keep_root(serving->keep, &attr, &statfs);
 }
 
+/* The keeper stays although servers answer. Another key can still send the writes. */
+static may_yield void refusal_fiber(void *arg)
+{
+    const struct serving *serving = arg;
+    int refusal;
+    while ((refusal = map_client_refusal(client_map(serving->client))) == 0)
+        fiber_sleep(KEY_LOOK_NS);
+    log_error("keeper-refused",
+              "path=%s why=\"%s\" effect=\"the keeper stays, and sends nothing\" fix=\"put a valid "
+              "key into the mount's key file, then kill -USR2 %d; kill -QUIT loses the writes\"",
+              serving->serve->path, session_why(refusal), getppid());
+}
+
+static void watchers_start(struct serving *serving)
+{
+    const bool stays = serving->serve->keeper_stays;
+    serving->options.metrics.off |= stays; /* the next mount needs the port */
+    serving->monitor =
+        monitor_mount(serving->keep, serving->serve->path, &serving->options.metrics);
+    if (stays)
+        fiber_spawn("mount-refusal", refusal_fiber, serving);
+    else
+        fiber_spawn("mount-figures", figures_fiber, serving);
+    heap_watch();
+}
+
 /* A later process finds it in what this one keeps. */
 static may_yield int find_root(const struct serving *serving, struct client *client)
 {
@@ -173,6 +200,7 @@ static may_yield int serve_fiber(void *context)
     const struct client_options client_options = {
         .io_timeout_ns = serving->options.io_timeout_ns,
         .hard = serving->options.hard || serving->serve->keeper_stays,
+        .outlasts = serving->serve->keeper_stays,
         .believe_ns = serving->options.believe_ns,
         .delegates = !serving->options.no_delegate &&
                      !(serving->options.flags & (MS_RDONLY | MS_SYNCHRONOUS | MS_DIRSYNC)),
@@ -229,10 +257,7 @@ static may_yield int serve_fiber(void *context)
     peers_watch_start(&serving->servers.watch, client_map(client));
     if (client_rights(client)->read_only)
         fuse_options.flags |= MS_RDONLY; /* programs hear of it at once, as of any such mount */
-    serving->monitor =
-        monitor_mount(serving->keep, serving->serve->path, &serving->options.metrics);
-    fiber_spawn("mount-figures", figures_fiber, serving);
-    heap_watch();
+    watchers_start(serving);
     return fuse_front_run(client, &fuse_options);
 }
 
@@ -243,6 +268,19 @@ static void tell_loss(const struct serving *serving)
     if (unsent[0] && !mount_cache_keeps())
         log_error("mount-lost", "path=%s lost=\"%s\" why=\"no server has taken them in time\"",
                   serving->serve->path, unsent);
+}
+
+/* No program is left that could hear of them. */
+static void tell_late_losses(const struct serving *serving)
+{
+    struct client_stats stats;
+    client_stats(serving->client, &stats);
+    if (stats.late_losses > 0)
+        log_error(
+            "mount-lost",
+            "path=%s lost=\"some writes or names\" why=\"servers have refused them, or another "
+            "mount was first; see the lines above\"",
+            serving->serve->path);
 }
 
 static const char *why_not(int result)
@@ -298,6 +336,8 @@ int mount_serve(const struct mount_serve *serve)
     }
     if (result >= 0)
         result = session_run("mount", serve_fiber, &serving);
+    if (serving.client)
+        tell_late_losses(&serving);
     if (result == 0 && !mount_cache_keeps() && !serving.is_alone && kept_has_unsent(serving.kept))
         result = 1; /* U7 in keeper.c */
     if (result == 0)

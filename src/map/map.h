@@ -96,6 +96,8 @@ struct map_view *map_client_view(struct map_client *client);
  * deadline, also -ENOKEY, -EKEYREJECTED or -EPERM: no server wants us. */
 may_yield must_check int map_client_wait_newer(struct map_client *client, uint64_t version,
                                                uint64_t deadline_ns);
+/* Why no server wants us now, as map_client_wait_newer says it; or 0. */
+int map_client_refusal(const struct map_client *client);
 /* The client is *cut off* if a question for the map has failed, and no leader has answered for
  * longer than a poll takes. Then no server keeps its lease, or none is reached. The client goes on
  * asking, so this ends by itself. Returns when a leader last answered (0: never), or UINT64_MAX if

@@ -390,11 +390,15 @@ void map_client_poke(struct map_client *client)
     fiber_spawn("map-poke", poke_fiber, client);
 }
 
+int map_client_refusal(const struct map_client *client)
+{
+    return client->failures >= client->seed_count ? client->refusal : 0;
+}
+
 int map_client_wait_newer(struct map_client *client, uint64_t version, uint64_t deadline_ns)
 {
     while (!client->view || client->view->header->version <= version) {
-        if (!client->view && client->refusal < 0 && client->failures >= client->seed_count &&
-            deadline_ns)
+        if (!client->view && map_client_refusal(client) < 0 && deadline_ns)
             return client->refusal;
         if (waitq_wait(&client->newer, deadline_ns) == -ERR_TIMED_OUT)
             return -ERR_TIMED_OUT;

@@ -348,7 +348,8 @@ def unmounted_in_outage():
     """No daemon dies. Mounts end with bytes to send, and servers are back only after that. The scene has servers of its own."""
     demo = Cluster(nodes=1, copies=1, size="1G")
     with contextlib.ExitStack() as stack:
-        plain, forced, busy, quitting = every = [stack.enter_context(Mount(demo, name, "rw")) for name in ("plain", "forced", "busy", "quitting")]
+        options = {"plain": "metrics=" + (metrics := cluster.own_host() + ":19555"), "hasty": "io_timeout=1500ms", "forced": "rw", "busy": "rw", "quitting": "rw"}
+        plain, hasty, forced, busy, quitting = every = [stack.enter_context(Mount(demo, *row)) for row in options.items()]
         for mount in every:
             os.write(mount.file, DATA)
             os.fsync(mount.file)
@@ -358,20 +359,47 @@ def unmounted_in_outage():
             stop_servers(demo, stops)
             for mount in every:
                 os.write(mount.file, DATA)
-            for mount, command in (plain, ["umount"]), (forced, [CLAUDEFS, "umount", "--force"]):
+            for mount, command in (hasty, ["umount", "-c"]), (plain, ["umount"]), (forced, [CLAUDEFS, "umount", "--force"]):
                 os.close(mount.file)
                 run(*command, mount.path, timeout=END)
             os.kill(busy.keeper, signal.SIGTERM)
             os.kill(quitting.keeper, signal.SIGQUIT)
-            for mount in plain, forced, busy:
+            for mount in plain, hasty, forced, busy:
                 mount.await_log("keeper-unsent")
+            plain.await_log("fuse-resume")
+            check(cluster.read_text(plain.log).count(metrics) == 1, "a keeper that stays takes the next mount's port for metrics")
             wait_for(lambda: cluster.error_of(lambda: os.fsync(busy.file)) == errno.ENOTCONN, 20, "an open file to fail for good")
             quitting.await_end()
-        for mount in plain, forced, busy:
+        for mount in plain, hasty, forced, busy:
             mount.await_end()
             mount.has_arrived()
             check("mount-lost" not in cluster.read_text(mount.log), f"{mount.name}: the log tells of a loss")
         check(re.search(r'mount-lost .* lost="\d00000 bytes', cluster.read_text(quitting.log)), "the log says what SIGQUIT loses")
+
+
+def unwelcome(demo):
+    """While keepers stay, one's key is revoked, and another one's file is written."""
+    key = f"{demo.scratch}/key"
+    demo.claudefs("key", "add", "first", key)
+    with Mount(demo, "revoked", f"key={key}") as revoked, Mount(demo, "overtaken", "rw") as overtaken:
+        for mount in revoked, overtaken:
+            mount.starve()
+            mount.kill_with_unsent(closes=True)
+            os.kill(mount.keeper, signal.SIGTERM)
+        demo.claudefs("key", "revoke", "first")
+        with open(f"{demo.mnt}/overtaken-file", "r+b") as file:
+            file.write(b"other")
+        for mount in revoked, overtaken:
+            mount.await_log("keeper-unsent")
+            mount.feed()
+        revoked.await_log("keeper-refused")
+        demo.claudefs("key", "add", "second", key + "2")
+        os.rename(key + "2", key)
+        os.kill(revoked.keeper, signal.SIGUSR2)
+        revoked.await_end()
+        revoked.has_arrived()
+        overtaken.await_end()
+        check("mount-lost" in cluster.read_text(overtaken.log), "the log tells of no loss")
 
 
 def only_time(demo):
@@ -508,7 +536,7 @@ def test():
     demo = Cluster(size="1G")
     home = home_of_user(demo)
     scenes = [(refused,), (locked_again,), (held,), (writeback,), (given_up,), (start_hangs,), (starts_slowly,), (scarce,), (forced,), (only_time,), (queues, None),
-              (several_files,), (cached,), (small_core,), (limited,),
+              (several_files,), (cached,), (small_core,), (limited,), (unwelcome,),
               (ended, "unmounted", end_by_umount),
               (ended, "terminated", lambda mount: os.kill(mount.keeper, signal.SIGTERM))]
     if home:
