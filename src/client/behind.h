@@ -34,8 +34,10 @@ struct behind_room {
     struct waitq wait;         /* for more */
     struct squeezer *squeezer; /* for streams; made on first use */
     uint64_t order;
-    uint64_t moved_ns;   /* when a run was last taken or given back */
-    uint64_t sent_ns;    /* when servers have last got the bytes of one */
+    uint64_t moved_ns;               /* when a run was last taken or given back */
+    uint64_t sent_ns;                /* when servers have last got the bytes of one */
+    const struct client_inode *turn; /* whose left run is on its way (ship.c); or NULL */
+    uint64_t turn_end_ns;
     uint64_t asked_ns;   /* when we asked how much the servers have left; 0: never */
     uint64_t free_bytes; /* what they said */
     uint32_t loss_next;  /* no earlier one of client_kept.losses is free */

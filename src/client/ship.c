@@ -7,7 +7,8 @@
 #include "base/plant.h"
 #include "client/kept_calls.h"
 
-enum { SHIP_WIDTH = 32 }; /* runs on their way, of an inode */
+enum { SHIP_WIDTH = 32 };            /* runs on their way, of an inode */
+#define TURN_NS (MAP_ASK_TRY_NS / 2) /* of a large run */
 
 static struct buf_slice bytes_of(const struct behind_run *run)
 {
@@ -120,6 +121,29 @@ static uint32_t holes_in(const struct batch *batch)
     return size + written < batch->end ? META_HOLES : 0;
 }
 
+/* Many runs at once on a slow link time out together, and are all sent again, for ever. So files
+ * take turns when no program waits any more. A turn ends by itself, since a group may be silent. */
+static may_yield void turn_take(const struct batch *batch)
+{
+    const struct client_inode *inode = batch->inode;
+    struct behind_room *room = &inode->client->behind_room;
+    if (!inode->behind.left || !inode->client->options.outlasts)
+        return;
+    while (room->turn && room->turn != inode && env_now_ns() < room->turn_end_ns)
+        (void)waitq_wait(&room->wait, room->turn_end_ns);
+    room->turn = inode;
+    room->turn_end_ns = env_now_ns() + TURN_NS * batch->runs[0]->kept->bytes / KEPT_LARGE_BYTES;
+}
+
+static void turn_give(const struct client_inode *inode)
+{
+    struct behind_room *room = &inode->client->behind_room;
+    if (room->turn != inode)
+        return;
+    room->turn = NULL;
+    waitq_wake_all(&room->wait);
+}
+
 static may_yield int send_batch(struct batch *batch)
 {
     struct client_inode *inode = batch->inode;
@@ -127,6 +151,7 @@ static may_yield int send_batch(struct batch *batch)
     int result = inode->attr.ino ? 0 : client_inode_refresh(inode); /* 0: of an earlier process */
     if (result < 0)
         return result;
+    turn_take(batch);
     if (behind_was_fenced(inode, batch->held.version) || is_outlived(inode))
         return -ERR_REVOKED;
     bool is_small = client_inode_inline(inode) && batch->end <= META_INLINE_MAX;
@@ -319,6 +344,7 @@ static may_yield void ship_batch(struct client_inode *inode)
         if (result == 0)
             result = send_batch(&batch);
     }
+    turn_give(inode);
     if (result < 0)
         lose(&batch, result);
     batch_end(&batch);
