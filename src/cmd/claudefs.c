@@ -151,8 +151,7 @@ static const struct command_option mount_options[] = {
     OPTIONS_END,
 };
 static const struct command_option umount_options[] = {
-    {"force", 0, NULL, "also while files are open, or writes are not sent yet"},
-    OPTIONS_END};
+    {"force", 0, NULL, "also while files are open, or writes are not sent yet"}, OPTIONS_END};
 static const struct command_option run_options[] = {
     {"stats", 0, NULL, "each process says at its end what was served, and how"}, OPTIONS_END};
 static const struct command_option ls_options[] = {
