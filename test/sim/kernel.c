@@ -330,6 +330,21 @@ static void visit_node(void *context, uint64_t node)
     learn_entry_attr(kernel, &entry, asked);
 }
 
+static void take_inode_lock(void *context, uint64_t ino)
+{
+    lock_take(&inode_take(context, ino)->lock, true);
+}
+
+static void give_inode_lock(void *context, uint64_t ino)
+{
+    lock_give(&inode_take(context, ino)->lock);
+}
+
+void kernel_keep_locked(struct kernel *kernel, uint64_t ino, bool locked)
+{
+    kernel_call(&kernel->device, locked ? take_inode_lock : give_inode_lock, ino);
+}
+
 /* ---- attributes ---------------------------------------------------------------------------- */
 
 int inode_refresh(struct kernel *kernel, uint64_t ino, const struct fuse_getattr_in *in,

@@ -20,6 +20,9 @@ void kernel_free(struct kernel *kernel);
 void kernel_mount(struct kernel *kernel, struct client *client);
 /* How often the daemon of this mount has told it to forget something. */
 uint64_t kernel_forgets(const struct kernel *kernel);
+/* For a fiber of the daemon that plays a program's call by the client's verbs: take the lock of the
+ * inode, or give it back. A visit that gets the lock takes that call for ended. */
+may_yield void kernel_keep_locked(struct kernel *kernel, uint64_t ino, bool locked);
 
 /* System calls, by fibers of the programs' node. Directories and files are named by their inodes,
  * as by open descriptors. 0 or -errno. */

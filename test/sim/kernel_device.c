@@ -18,7 +18,8 @@ struct message {
     struct list link;   /* in device->messages */
     struct list unread; /* in device->unread, or in none */
     struct kernel_device *device;
-    struct waitq wait; /* of the side that sent it */
+    kernel_call_fn call; /* of kernel_call */
+    struct waitq wait;   /* of the side that sent it */
     uint64_t unique;
     bool done;
     bool sleeps; /* a store has set its size, and waits for the page */
@@ -292,22 +293,22 @@ static int visit_name(struct fuse_device *base, const char *name, const char *at
     return size;
 }
 
-static void visit_node_fiber(void *arg)
+static void call_fiber(void *arg)
 {
     struct message *message = arg;
     uint64_t node;
     memcpy(&node, message->data, sizeof node);
     kernel_dawdle();
-    message->device->visit_node(message->device->context, node);
+    message->call(message->device->context, node);
     reactor_spawn(sim_node_reactor(message->device->daemon), "fuse-visited", end_fiber, message);
 }
 
-static void visit_node(struct fuse_device *base, uint64_t node)
+void kernel_call(struct kernel_device *device, kernel_call_fn call, uint64_t node)
 {
-    struct kernel_device *device = container_of(base, struct kernel_device, base);
     struct message *message = message_new(device);
+    message->call = call;
     add(message, &node, sizeof node);
-    reactor_spawn(sim_node_reactor(device->programs), "fuse-visitor", visit_node_fiber, message);
+    reactor_spawn(sim_node_reactor(device->programs), "fuse-visitor", call_fiber, message);
     await_end(message);
     message_free(message);
 }
@@ -315,9 +316,10 @@ static void visit_node(struct fuse_device *base, uint64_t node)
 /* Files are found by their names, as without CAP_DAC_READ_SEARCH. */
 static int64_t device_visit(struct fuse_device *base, const struct fuse_errand *errand)
 {
+    struct kernel_device *device = container_of(base, struct kernel_device, base);
     if (errand->name)
         return visit_name(base, errand->name, errand->attribute);
-    visit_node(base, errand->handle);
+    kernel_call(device, device->visit_node, errand->handle);
     return -1;
 }
 

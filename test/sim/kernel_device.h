@@ -50,5 +50,8 @@ may_yield int kernel_ask(struct kernel_device *device, const struct kernel_quest
                          void *answer, uint32_t room);
 /* The thread stands still for a moment; longer if the host is busy. */
 may_yield void kernel_dawdle(void);
+/* For a fiber of the daemon: a program calls this with the device's context. Waits for its end. */
+typedef void (*kernel_call_fn)(void *context, uint64_t node);
+may_yield void kernel_call(struct kernel_device *device, kernel_call_fn call, uint64_t node);
 
 #endif

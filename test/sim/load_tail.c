@@ -20,6 +20,7 @@
 #include <sys/stat.h>
 
 #include "base/hash.h"
+#include "kernel.h"
 #include "world.h"
 
 enum {
@@ -316,6 +317,9 @@ static void step_append(struct world_client *client, struct log *log)
         return;
     }
     uint32_t left = some_bytes(world), after = NO_RECORD;
+    const bool locks = client->kernel && left >= PART_BYTES; /* J2 in front/fuse/append.c */
+    if (locks)
+        kernel_keep_locked(client->kernel, log->ino, true);
     while (left >= HEAD_BYTES && log->count < LOG_RECORDS_MAX) {
         uint32_t bytes = MIN(left, (uint32_t)PART_BYTES), mine = log->count;
         if (!append(client, log, open, bytes, after))
@@ -323,6 +327,8 @@ static void step_append(struct world_client *client, struct log *log)
         after = mine;
         left -= bytes;
     }
+    if (locks)
+        kernel_keep_locked(client->kernel, log->ino, false);
     (void)client_release(open); /* it has been acknowledged, or not */
 }
 
