@@ -442,7 +442,7 @@ static bool has_page(void *memory)
     return is_there & 1;
 }
 
-/* As if its time had passed: the kernel of this test polls, so minutes are costly. */
+/* As if its time had passed. */
 static void age(void)
 {
     const struct fuse_getattr_in look = {0};

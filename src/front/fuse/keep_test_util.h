@@ -48,12 +48,18 @@ static struct {
     bool deaf;       /* answers do not get here: the daemon is held just before it sends one */
     bool locked;     /* a rename has locked the directories, so no name is forgotten */
     struct fuse_open_out opened; /* the last answer, if it was to an OPEN */
+    struct waitq readers;        /* they do not poll: the tests of timeouts simulate an hour */
 } kernel;
 
 struct part {
     const void *data;
     size_t bytes;
 };
+
+static void wake_readers(void *arg)
+{
+    waitq_wake_all(&kernel.readers);
+}
 
 static void ask(struct program *program, uint32_t opcode, uint64_t ino, struct part in,
                 struct part rest)
@@ -76,6 +82,7 @@ static void ask(struct program *program, uint32_t opcode, uint64_t ino, struct p
     program->bytes = head.len;
     program->unique = head.unique;
     program->sent = false;
+    reactor_spawn(sim_node_reactor(fake.client_node), "kernel", wake_readers, NULL);
 }
 
 /* Each moment at which a daemon may die is one at which its fiber waits. */
@@ -98,7 +105,7 @@ static may_yield int64_t kernel_read(struct fuse_device *self, void *data, size_
             moment();
             return count;
         }
-        fiber_sleep(20 * NS_PER_US);
+        (void)waitq_wait(&kernel.readers, UINT64_MAX);
     }
 }
 
@@ -176,6 +183,7 @@ static may_yield void daemon_fiber(void *arg)
 static void kill_daemon(void)
 {
     kill_and_start(keep, daemon_fiber);
+    waitq_init(&kernel.readers);
 }
 
 static bool all_over(void *context)
@@ -191,6 +199,7 @@ static void world_start(uint64_t seed)
     fake_start(seed);
     fake.free_bytes = seed % 2 ? 1ull << 40 : 0; /* 0: writes wait for servers (client/behind.c) */
     memset(&kernel, 0, sizeof kernel);
+    waitq_init(&kernel.readers);
     memory_fd = memfd_create("keep-test", MFD_CLOEXEC);
     assert_true(memory_fd >= 0);
     reactor_spawn(sim_node_reactor(fake.client_node), "daemon", daemon_fiber, NULL);
