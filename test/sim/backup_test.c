@@ -447,6 +447,7 @@ static void drain(struct run *run, uint64_t nodes)
 static void the_coordinator_comes_back(struct run *run)
 {
     struct sim *sim = run->cluster.sim;
+    sim_run_for(sim, PATIENCE_NS); /* primaries move back to a node that has restarted */
     const uint32_t first = map_client_view(run->map)->groups[0].primary;
     const uint64_t wakes_ns = sim_now_ns(sim) + PATIENCE_NS; /* it gives the request up */
     struct backup *backup = run->cluster.members[first - 1].node->backup;

@@ -443,7 +443,7 @@ static void data_behind(struct run *run)
 {
     edit_inode(run, run->places.big, SIZE, MIB + 1);
 }
-/* The first data row of the big file: its key; the rows of a written MiB are full ones. */
+/* The key of the last data row of the big file's first object. A written MiB has full rows. */
 static void data_row(struct run *run)
 {
     struct edit *edit = add_edit(run);
@@ -451,7 +451,7 @@ static void data_row(struct run *run)
     const struct map_group *group =
         map_view_of_object(map_client_view(run->map), (struct file_id){.ino = ino}, 0);
     struct data_key key =
-        data_key_make(group->id, (struct file_id){.ino = ino}, DATA_EXTENT_BLOCKS_MAX - 1);
+        data_key_make(group->id, (struct file_id){.ino = ino}, OBJECT_BYTES / DATA_BLOCK_BYTES - 1);
     edit->key.bytes = sizeof key.bytes;
     memcpy(edit->key.data, key.bytes, sizeof key.bytes);
 }
