@@ -296,6 +296,9 @@ X(NET_DEAD_LINK_KEPT, "links", 1, "a connection over a dead link is kept while a
 X(NET_SLEEP_IS_SILENCE, "net-rpc", 1, "a process that was stopped takes its sleep for silence")
 X(NET_CALL_DROPPED, "group", 1, "calls that waited for a connection are not sent")
 X(NET_REPEATS_PILE_UP, "net-rpc", 1, "requests that time out pile up in the queue to a slow peer")
+X(NET_THROTTLE_OPEN, "client-slow", 1, "bytes of files queue on a slow link until they time out")
+X(NET_THROTTLE_HOGGED, "client-slow", 1, "a silent group takes the throttle from all others")
+X(NET_THROTTLE_BLIND, "client-slow", 1, "a slow server is taken for a slow link")
 X(NET_DEADLINE_IGNORED, "map", 1, "a call without an answer never ends")
 X(NET_REPLY_UNMATCHED, "meta-model", 2, "an answer is taken for the next call's")
 /* delegations */

@@ -30,6 +30,8 @@
  *     Servers remember a request for an hour.
  * B7. Bytes that wait for a silent group may take all room. If none has come back for STILL_NS,
  *     files that have no runs are written through.
+ * B8. All runs together are about a second of the link's bytes, or LEAST_BYTES. Recalls and fsyncs
+ *     wait for them. Only the time since servers last got bytes of the file counts as silence.
  *
  * Failures. The client is silent for so long that servers fence it: others may have written to the
  * file before it hears of that. Then ship.c gets the lease again and looks: if nobody has, the
@@ -55,6 +57,7 @@ enum {
     RUNS_MAX = 64,      /* of an inode, before it waits */
     WRITE_RUNS_MAX = 2, /* new ones for one write, of either size: it may cross limit_of */
 };
+enum { LIMITS = 5, LEAST_BYTES = 2 << 20 }; /* B8 */
 #define SHIP_BYTES   KEPT_LARGE_BYTES
 #define ASK_ROOM_NS  (100 * NS_PER_MS)
 #define STILL_NS     NS_PER_S
@@ -115,6 +118,7 @@ void behind_run_free(struct behind_run *run)
     bool own = run->buf == &run->own;
     __atomic_store_n(&run->kept->ino, 0, __ATOMIC_RELEASE);
     list_remove(&run->link);
+    run->client->behind_room.bytes -= run->kept->bytes;
     (void)stock_touch(stock_of(run), number_of(run),
                       (uint32_t)round_up(run->kept->bytes, BUF_ALIGN));
     buf_put(run->buf); /* a message may still have it */
@@ -156,6 +160,7 @@ static void run_put(struct behind_run *run, uint64_t offset, const uint8_t *data
     assert(at <= run->kept->bytes && at + bytes <= room_of(run));
     memcpy(run->buf->data + at, data, bytes);
     uint32_t now = MAX(run->kept->bytes, at + bytes);
+    run->client->behind_room.bytes += now - run->kept->bytes;
     __atomic_store_n(&run->kept->bytes, now, __ATOMIC_RELEASE);
 }
 
@@ -285,13 +290,20 @@ static bool may_take(const struct client_inode *inode)
            !client_is_received(inode->client, &inode->attr);
 }
 
+static bool has_room(const struct client *client)
+{
+    const struct behind_room *room = &client->behind_room;
+    return MIN(room->large.count, room->small.count) >= WRITE_RUNS_MAX &&
+           room->bytes < MAX(LIMITS * client->writing.limit_bytes, (uint64_t)LEAST_BYTES);
+}
+
 bool behind_await_room(struct client_inode *inode)
 {
     struct behind_room *room = &inode->client->behind_room;
     struct client_behind *behind = &inode->behind;
     while (may_take(inode) && !client_patience_over(0)) {
         bool full = behind->count >= RUNS_MAX;
-        if (!full && MIN(room->large.count, room->small.count) >= WRITE_RUNS_MAX)
+        if (!full && has_room(inode->client))
             return true;
         if (behind->end == 0 && env_now_ns() >= room->moved_ns + STILL_NS)
             return false;                       /* B7 */
@@ -362,7 +374,7 @@ static may_yield int await_count(struct client_inode *inode, const uint64_t *cou
 {
     struct client_behind *behind = &inode->behind;
     uint64_t taken = behind->taken;
-    uint64_t end_ns = client_deadline_ns(inode->client, env_now_ns());
+    uint64_t moved_ns = env_now_ns(), end_ns = client_deadline_ns(inode->client, moved_ns);
     while (MAX(behind->settled, *count) < taken) {
         if (client_patience_over(end_ns))
             return -EIO;
@@ -370,6 +382,10 @@ static may_yield int await_count(struct client_inode *inode, const uint64_t *cou
         const uint64_t now_ns = env_now_ns();
         (void)waitq_wait(&behind->done, now_ns + BEHIND_SHIP_NS);
         client_patience_excuse(inode->client, now_ns, &end_ns);
+        if (behind->sent_ns > moved_ns) { /* B8 */
+            client_patience_extend(behind->sent_ns - moved_ns, &end_ns);
+            moved_ns = behind->sent_ns;
+        }
     }
     return 0;
 }
@@ -529,6 +545,7 @@ static void restore(struct client *client, struct behind_run *run)
     run->own.refs = 1;
     run->buf = &run->own;
     list_push_back(&behind->runs, &run->link);
+    client->behind_room.bytes += run->kept->bytes;
     behind->left = true;
     behind->count++;
     behind->taken++;

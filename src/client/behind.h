@@ -34,10 +34,9 @@ struct behind_room {
     struct waitq wait;         /* for more */
     struct squeezer *squeezer; /* for streams; made on first use */
     uint64_t order;
-    uint64_t moved_ns;               /* when a run was last taken or given back */
-    uint64_t sent_ns;                /* when servers have last got the bytes of one */
-    const struct client_inode *turn; /* whose left run is on its way (ship.c); or NULL */
-    uint64_t turn_end_ns;
+    uint64_t moved_ns;   /* when a run was last taken, sent or given back */
+    uint64_t sent_ns;    /* when servers have last got bytes of one */
+    uint64_t bytes;      /* in all runs */
     uint64_t asked_ns;   /* when we asked how much the servers have left; 0: never */
     uint64_t free_bytes; /* what they said */
     uint32_t loss_next;  /* no earlier one of client_kept.losses is free */
@@ -53,6 +52,7 @@ struct client_behind {
     uint32_t bytes;         /* and in them */
     uint64_t end;           /* of the last byte in both lists; 0: they are empty */
     uint64_t since_ns;      /* when the first of runs came */
+    uint64_t sent_ns;       /* when servers have last got some of its bytes */
     uint64_t wished_ns;     /* until when servers would like pieces compressed */
     uint64_t taken;         /* writes, ever, */
     uint64_t placed;        /* those of them whose bytes are sent, but perhaps not their size, */

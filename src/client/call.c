@@ -156,14 +156,20 @@ static bool waits_for_tier(const struct client *client)
     return client->tier_ns != 0 && env_now_ns() < client->tier_ns + MAP_ASK_TRY_NS;
 }
 
-void client_patience_excuse(const struct client *client, uint64_t since_ns, uint64_t *deadline_ns)
+void client_patience_extend(uint64_t by_ns, uint64_t *deadline_ns)
 {
     struct client_patience *patience = client_patience_now();
-    if (*deadline_ns == 0 || !waits_for_tier(client))
+    if (*deadline_ns == 0)
         return;
-    *deadline_ns += env_now_ns() - since_ns;
+    *deadline_ns += by_ns;
     if (patience && patience->until_ns != 0)
         patience->until_ns = MAX(patience->until_ns, *deadline_ns);
+}
+
+void client_patience_excuse(const struct client *client, uint64_t since_ns, uint64_t *deadline_ns)
+{
+    if (waits_for_tier(client))
+        client_patience_extend(env_now_ns() - since_ns, deadline_ns);
 }
 
 int client_queue(const struct client *client, struct fiber_mutex *mutex)
@@ -257,6 +263,8 @@ static may_yield int call(struct client *client, struct map_ask *ask, enum call_
     client->asking++;
     int result = ask_patiently(client, ask);
     client->asking--;
+    if (ask->pass.throttle)
+        client_patience_extend(0, &ask->deadline_ns); /* A6 in map/ask.c may have put it off */
     client->stats.calls += ask->attempts;
     client->stats.repeats += MAX(ask->attempts, 1u) - 1;
     if (ask->rpc.reply) {

@@ -155,6 +155,7 @@ struct client *client_new(struct rpc *rpc, struct map_client *map,
     client->session = rpc_identity(rpc)->session;
     assert(client->session != 0);
     slots_init(&client->slots);
+    client_throttles_init(client);
     htable_init(&client->inodes);
     lazy_init(&client->lazy);
     list_init(&client->changed);

@@ -49,6 +49,7 @@ struct client {
     struct client_options options;
     uint64_t session;
     struct client_slots slots;
+    struct throttle reading, writing;
     struct htable inodes; /* struct client_inode by inode number */
     struct client_lazy lazy;
     struct list changed; /* inodes with changes that may not be durable, open or closed */

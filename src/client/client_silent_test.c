@@ -307,57 +307,6 @@ static void the_end_waits_for_slow_servers(void **state)
     fake_play(8, slow_end_body);
 }
 
-static struct client_kept session;
-
-/* A file whose first object is in that group, with a run as an earlier process would leave it. */
-static may_yield uint64_t leave_run(struct client *client, uint32_t number, bool in_group_b)
-{
-    static const uint8_t zeros[100000];
-    for (char name[3] = {(char)('a' + number), 'a'};; name[1]++) {
-        struct client_file *file = create(client, name);
-        const struct client_inode *inode = file->inode;
-        const struct file_id id = client_inode_object(file->inode, 0);
-        if ((map_view_of_object(&fake.view, id, 0)->id == FAKE_DATA_GROUP_B) != in_group_b)
-            continue;
-        CHECK(write_at(file, 0, zeros, sizeof zeros) == 0 && client_fsync(file) == 0);
-        const uint32_t row = KEPT_LARGE_RUNS - 1 - number;
-        session.behind.runs[row] = (struct kept_run){
-            .ino = inode->ino,
-            .order = 100 + number,
-            .version = map_client_acting_version(client->map),
-            .change = inode->attr.change,
-            .cap = inode->writes,
-            .bytes = sizeof zeros,
-        };
-        session.behind.large[row][0] = 'x';
-        return inode->ino;
-    }
-}
-
-/* After its mount has ended, a process sends one run at a time. A silent group ends its turn. */
-static void turns_body(void)
-{
-    session.secret = 77;
-    session.life = 1;
-    struct client *client = fake_client(&(struct client_options){.kept = &session});
-    const uint64_t silent = leave_run(client, 0, true), well = leave_run(client, 1, false);
-    sim_pause(fake.server[1], true);
-    session.life++;
-    (void)fake_client(&(struct client_options){.outlasts = true, .kept = &session});
-    fiber_sleep(300 * NS_PER_MS);
-    CHECK(fake.data[well][0] == 0);
-    fiber_sleep(NS_PER_S);
-    CHECK(fake.data[well][0] == 'x');
-    sim_pause(fake.server[1], false);
-    fiber_sleep(NS_PER_S);
-    CHECK(fake.data[silent][0] == 'x');
-}
-
-static void left_runs_take_turns(void **state)
-{
-    fake_play(9, turns_body);
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -370,7 +319,6 @@ int main(void)
         cmocka_unit_test(waiting_times_cost_nothing),
         cmocka_unit_test(the_end_keeps_nothing_back),
         cmocka_unit_test(the_end_waits_for_slow_servers),
-        cmocka_unit_test(left_runs_take_turns),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -12,6 +12,14 @@ enum { CHECKSUM_TRIES = 2 }; /* reads of a block that fails its checksum */
 #define WISH_NS   NS_PER_S       /* after that, servers may have time again */
 #define SOURCE_NS (8 * NS_PER_S) /* longer than a failover */
 
+/* A fast link needs one answer to prove itself. The first reads may wait long for the tier, so
+ * two of them go at once. */
+void client_throttles_init(struct client *client)
+{
+    throttle_init(&client->reading, 2 * MIB);
+    throttle_init(&client->writing, 128 * KIB);
+}
+
 int client_read_take(const struct client_reader *reader, uint64_t ino,
                      const struct split_piece *piece, const struct rpc_call *rpc,
                      struct buf_slice *ret_payload)
@@ -54,6 +62,8 @@ int client_read_piece(struct client_inode *inode, const struct split_piece *piec
 {
     assert(piece->offset % DATA_BLOCK_BYTES == 0 && piece->bytes % DATA_BLOCK_BYTES == 0);
     struct client *client = inode->client;
+    /* Hosts get little time (direct.c). On a slow link, their bytes would come twice. */
+    const bool is_quick = client->reading.limit_bytes >= 2ull * piece->bytes;
     struct wire_obj_req req = {
         .session = client->session,
         .file = client_inode_object(inode, piece->index),
@@ -61,7 +71,7 @@ int client_read_piece(struct client_inode *inode, const struct split_piece *piec
         .offset = piece->offset,
         .bytes = piece->bytes,
         .change = change,
-        .flags = OBJ_DIRECT,
+        .flags = is_quick ? OBJ_DIRECT : 0,
         .cap = inode->reads,
     };
     int result = -ERR_CORRUPT_DATA;
@@ -75,10 +85,12 @@ int client_read_piece(struct client_inode *inode, const struct split_piece *piec
             .index = piece->index,
             .body = &req,
             .room = {place, piece->bytes},
+            .pass = {&client->reading, piece->bytes},
         };
         result = client_call(client, &call);
         if (result >= 0)
             result = read_take(inode, piece, &call.rpc, ret_payload);
+        call.pass.carried = result == 0 ? ret_payload->bytes : 0;
         req.flags = 0; /* from now on the file's server itself reads */
         map_ask_fini(&call);
     }
@@ -194,6 +206,7 @@ static may_yield int change_piece(struct client_inode *inode, enum rpc_type type
         .body = req,
         .tail = {tail},
         .payload = payload,
+        .pass = {payload.bytes ? &client->writing : NULL, payload.bytes, payload.bytes},
         .retry_flags = &req->flags,
         .retry_flag = OBJ_RETRY,
         .deadline_ns = client_deadline_ns(client, env_now_ns()),

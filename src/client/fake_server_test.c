@@ -651,6 +651,8 @@ static void reply_read(struct rpc_request *request, const uint8_t *place, uint32
 
 static void serve_object(void *service, struct rpc_request *request)
 {
+    if (fake.object_ns > 0)
+        fiber_sleep(fake.object_ns);
     enum rpc_type type = (enum rpc_type)request->header->type;
     const struct wire_obj_req *req = request->body;
     fake.calls[type]++;
@@ -785,11 +787,6 @@ void fake_run_with(void (*body)(void), void (*step)(void))
         snprintf(failure, sizeof failure, "the body did not end");
     if (failure[0])
         fail_msg("%s", failure);
-}
-
-void fake_run(void (*body)(void))
-{
-    fake_run_with(body, NULL);
 }
 
 void fake_play(uint64_t seed, void (*body)(void))

@@ -48,6 +48,7 @@ struct fake {
     uint32_t files;
     uint32_t project;    /* of all inodes */
     uint64_t free_bytes; /* 0: writes wait for their answers (client/behind.c) */
+    uint64_t object_ns;  /* a server needs so long for a request on an object */
     struct {
         uint64_t seq;
         int status;
@@ -96,10 +97,13 @@ void fake_server_spawn(uint32_t index);
 may_yield struct client *fake_client(const struct client_options *options);
 /* Recall the write lease of an open file as a server does: again and again, until it is given. */
 may_yield void fake_recall_writer(struct client *client, uint64_t ino);
-/* Run body in a fiber of the client node until it returns, or fail after a virtual hour. */
-void fake_run(void (*body)(void));
-/* The same; step is called from outside all fibers each 5 ms of virtual time meanwhile. */
+/* Run body in a fiber of the client node until it returns, or fail after a virtual hour. step, if
+ * any, is called from outside all fibers each 5 ms of virtual time meanwhile. */
 void fake_run_with(void (*body)(void), void (*step)(void));
+static inline void fake_run(void (*body)(void))
+{
+    fake_run_with(body, NULL);
+}
 /* Run body in a fresh world, and free that world. */
 void fake_play(uint64_t seed, void (*body)(void));
 

@@ -7,7 +7,7 @@ client_lib = static_library('client', files(
 
 fake_server = static_library('fake_server_test', files('fake_server_test.c', 'recall_test.c', 'step_test.c'),
   include_directories: inc, dependencies: [scenes, cmocka])
-foreach name : ['client', 'client_behind', 'client_dirty', 'client_failure', 'client_held', 'client_inline', 'client_silent', 'kept']
+foreach name : ['client', 'client_behind', 'client_dirty', 'client_failure', 'client_held', 'client_inline', 'client_silent', 'client_slow', 'kept']
   test(name.replace('_', '-'), executable(name + '_test', files(name + '_test.c'),
     include_directories: inc, link_with: [fake_server, client_lib, net_lib, map_lib, env_lib, format_lib, base_lib],
     dependencies: [scenes, cmocka]), suite: 'unit')

@@ -29,8 +29,9 @@ void client_verb_end(struct client_verb *verb);
 /* Has the time of a wait for servers run out? 0 never does. A stop of this process does not end it
  * (env/stop.h). */
 bool client_is_due(uint64_t deadline_ns);
-/* If calls have been waiting for the tier, the time since since_ns does not count: *deadline_ns and
- * this fiber's patience are extended by it. */
+/* Put a deadline off, unless it is 0. This fiber's patience then lasts until it at least. */
+void client_patience_extend(uint64_t by_ns, uint64_t *deadline_ns);
+/* The same by the time since since_ns, if calls have been waiting for the tier. */
 void client_patience_excuse(const struct client *client, uint64_t since_ns, uint64_t *deadline_ns);
 /* The calls that use it end soon, with -EIO or -ERR_CANCELED. One that has sent a change waits for
  * its outcome (dropped.c). */

@@ -7,8 +7,7 @@
 #include "base/plant.h"
 #include "client/kept_calls.h"
 
-enum { SHIP_WIDTH = 32 };            /* runs on their way, of an inode */
-#define TURN_NS (MAP_ASK_TRY_NS / 2) /* of a large run */
+enum { SHIP_WIDTH = 32 }; /* runs on their way, of an inode */
 
 static struct buf_slice bytes_of(const struct behind_run *run)
 {
@@ -63,15 +62,30 @@ static void batch_add(struct batch *batch, uint32_t count)
     behind->bytes = 0;
 }
 
+static void note_sent(struct client_inode *inode)
+{
+    struct behind_room *room = &inode->client->behind_room;
+    inode->behind.sent_ns = room->sent_ns = room->moved_ns = env_now_ns();
+}
+
+/* On a slow link it goes in parts, so that answers to recalls can pass between them. */
 static may_yield int send_run(void *context, uint32_t index)
 {
     const struct batch *batch = context;
     const struct behind_run *run = batch->runs[batch->sent + index];
-    const int result =
-        client_write_bytes(batch->inode, run->kept->offset, bytes_of(run), &batch->held);
-    if (result == 0)
-        run->client->behind_room.sent_ns = env_now_ns();
-    return result;
+    for (uint32_t done = 0; done < run->kept->bytes;) {
+        const uint64_t offset = run->kept->offset + done;
+        const uint32_t most = throttle_piece_bytes(&run->client->writing);
+        struct buf_slice part = {run->buf, done, run->kept->bytes - done};
+        if (part.bytes > most)
+            part.bytes = most - (uint32_t)(offset % DATA_BLOCK_BYTES);
+        const int result = client_write_bytes(batch->inode, offset, part, &batch->held);
+        if (result < 0)
+            return result;
+        note_sent(batch->inode);
+        done += part.bytes;
+    }
+    return 0;
 }
 
 /* One run after another, each with its size: for small files, and after the group has lost its
@@ -88,7 +102,7 @@ static may_yield int send_slowly(struct batch *batch)
         batch->held.kept = run->commit;
         result = client_write_inode(inode, run->kept->offset, bytes_of(run), &batch->held);
         if (result == 0) {
-            inode->client->behind_room.sent_ns = env_now_ns();
+            note_sent(inode);
             behind_run_free(run);
             batch->sent++;
         }
@@ -121,29 +135,6 @@ static uint32_t holes_in(const struct batch *batch)
     return size + written < batch->end ? META_HOLES : 0;
 }
 
-/* Many runs at once on a slow link time out together, and are all sent again, for ever. So files
- * take turns when no program waits any more. A turn ends by itself, since a group may be silent. */
-static may_yield void turn_take(const struct batch *batch)
-{
-    const struct client_inode *inode = batch->inode;
-    struct behind_room *room = &inode->client->behind_room;
-    if (!inode->behind.left || !inode->client->options.outlasts)
-        return;
-    while (room->turn && room->turn != inode && env_now_ns() < room->turn_end_ns)
-        (void)waitq_wait(&room->wait, room->turn_end_ns);
-    room->turn = inode;
-    room->turn_end_ns = env_now_ns() + TURN_NS * batch->runs[0]->kept->bytes / KEPT_LARGE_BYTES;
-}
-
-static void turn_give(const struct client_inode *inode)
-{
-    struct behind_room *room = &inode->client->behind_room;
-    if (room->turn != inode)
-        return;
-    room->turn = NULL;
-    waitq_wake_all(&room->wait);
-}
-
 static may_yield int send_batch(struct batch *batch)
 {
     struct client_inode *inode = batch->inode;
@@ -151,7 +142,6 @@ static may_yield int send_batch(struct batch *batch)
     int result = inode->attr.ino ? 0 : client_inode_refresh(inode); /* 0: of an earlier process */
     if (result < 0)
         return result;
-    turn_take(batch);
     if (behind_was_fenced(inode, batch->held.version) || is_outlived(inode))
         return -ERR_REVOKED;
     bool is_small = client_inode_inline(inode) && batch->end <= META_INLINE_MAX;
@@ -344,7 +334,6 @@ static may_yield void ship_batch(struct client_inode *inode)
         if (result == 0)
             result = send_batch(&batch);
     }
-    turn_give(inode);
     if (result < 0)
         lose(&batch, result);
     batch_end(&batch);

@@ -21,7 +21,7 @@
  * |  44 | 4 | epoch         | the sender's epoch of that group |
  * |  48 | 8 | stamp         | what the sender's clock shows (net/stamp.c) |
  * |  56 | 4 | status        | reply: 0 or a negative error (base/errors_table.h) |
- * |  60 | 4 | reserved      | 0 |
+ * |  60 | 4 | served_us     | reply: how long the server has had the request; 0: not told |
  *
  * The payload carries its own checksums in the body, per 4 KiB block. */
 struct wire_header {
@@ -38,7 +38,7 @@ struct wire_header {
     uint32_t epoch;
     uint64_t stamp;
     int32_t status;
-    uint32_t reserved;
+    uint32_t served_us;
 };
 FORMAT_SIZE(struct wire_header, 64);
 FORMAT_OFFSET(struct wire_header, request_id, 24);

@@ -21,7 +21,10 @@
  * A5. A request is in *doubt* from its first attempt that may have arrived. Servers forget what a
  *     silent session has done. So the request counts as *forgotten* after MAP_ASK_MEMORY_NS of
  *     doubt. That time begins anew with each answer of a primary that has its lease. The wall clock
- *     counts, too, because the other one stands still while the machine is suspended. */
+ *     counts, too, because the other one stands still while the machine is suspended.
+ * A6. Each attempt of a request with a throttle waits for room there. The deadline is for silence.
+ *     So the time in which bytes of earlier requests arrive does not count (N5 in net/throttle.c).
+ */
 #include "map/map_internal.h"
 
 #include "base/errors.h"
@@ -239,6 +242,8 @@ static may_yield int send(struct map_asker *asker, struct map_ask *ask, const st
         }
     }
     ask->rpc = flight->async.call;
+    if (ask->pass.throttle && ask->rpc.queued && ask->deadline_ns) /* A6 */
+        ask->deadline_ns += env_now_ns() - sent_ns;
     if (!rpc_was_unsent(&flight->async))
         note_doubt(ask, sent_ns, sent_wall_ns);
     flight_free(flight);
@@ -281,7 +286,18 @@ static may_yield void pause_before_retry(struct map_client *map, const struct pl
         fiber_sleep_until(until_ns); /* all seeds have refused us, so it has not waited */
 }
 
-int map_ask(struct map_asker *asker, struct map_ask *ask)
+/* A6. False: the deadline has passed. */
+static may_yield bool await_throttle(struct map_ask *ask)
+{
+    const uint64_t excused_ns = throttle_wait(&ask->pass, ask->deadline_ns);
+    if (ask->deadline_ns == 0)
+        return true;
+    ask->deadline_ns += excused_ns;
+    ask->last_error = -ERR_TIMED_OUT;
+    return env_now_ns() < ask->deadline_ns;
+}
+
+static may_yield int ask_until_final(struct map_asker *asker, struct map_ask *ask)
 {
     uint64_t backoff_ns = MAP_ASK_BACKOFF_MIN_NS;
     ask->attempts = 0;
@@ -295,6 +311,11 @@ int map_ask(struct map_asker *asker, struct map_ask *ask)
         bool revoked = ask->leans_on && ask->leans_on < map_client_void_version(asker->map);
         if (revoked && !PLANT(CLIENT_REVOKED_REPEATED))
             return -ERR_REVOKED; /* nothing yields from here until the message has its version */
+        if (status == 0 && ask->pass.throttle && !throttle_enter(&ask->pass, place.group)) {
+            if (!await_throttle(ask))
+                return -ERR_TIMED_OUT;
+            continue;
+        }
         if (status == 0 && attempt(asker, ask, &place, &status)) {
             ask->answered_by_group = place.group;
             ask->answered_by_epoch = place.epoch;
@@ -315,7 +336,16 @@ int map_ask(struct map_asker *asker, struct map_ask *ask)
     }
 }
 
+int map_ask(struct map_asker *asker, struct map_ask *ask)
+{
+    const int result = ask_until_final(asker, ask);
+    if (result < 0)
+        throttle_leave(&ask->pass, &ask->rpc);
+    return result;
+}
+
 void map_ask_fini(struct map_ask *ask)
 {
+    throttle_leave(&ask->pass, &ask->rpc);
     rpc_call_fini(&ask->rpc);
 }

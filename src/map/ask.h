@@ -5,7 +5,7 @@
 /* Requests to the primary of a group (theory in ask.c). This is a part of map.h. */
 
 #include "format/map_format.h"
-#include "net/rpc.h"
+#include "net/throttle.h"
 
 struct map_client;
 
@@ -36,7 +36,8 @@ struct map_ask {
     struct slice tail[2]; /* as in struct rpc_call */
     struct buf_slice payload;
     struct fabric_room room;
-    uint64_t deadline_ns; /* 0: none */
+    struct throttle_pass pass; /* of a request for bytes of a file; inside until map_ask_fini */
+    uint64_t deadline_ns; /* 0: none. It is put off while a slow link carries other bytes (A6) */
     int final; /* an error that ends the request though its class is not NEVER; 0: none */
     /* The map version by which something was asked for that the request leans on (0: nothing). If
      * we were fenced since, the request ends with -ERR_REVOKED (F5 in fence.c). */

@@ -62,6 +62,10 @@ struct rpc_call {
     /* out */
     int status;        /* as returned */
     struct msg *reply; /* owned by the caller (rpc_call_fini); NULL when no reply came */
+    /* With a reply: what the server and the shortest round trip have taken. The rest of the call's
+     * time went to the link. UINT64_MAX: the server does not tell. */
+    uint64_t fixed_ns;
+    bool queued; /* it has timed out while earlier calls got their answers too late */
 };
 
 /* Send and wait for the reply. Returns the reply's status (>= 0, or the callee's negative error),
@@ -90,6 +94,7 @@ struct rpc_async {
     struct rpc_conn *conn; /* over which it was sent */
     uint8_t *head; /* the encoded message while the connection is being made, or is jammed */
     uint32_t head_bytes;
+    uint64_t sent_ns;
     bool late; /* it gets no more time after its deadline (deadline_passed in rpc_client.c) */
 };
 void rpc_send(struct rpc *rpc, const struct net_addr *to, struct rpc_async *async);

@@ -102,9 +102,16 @@ void rpc_call_answered(struct rpc_conn *rconn, struct msg *msg)
     struct htable_node *node = htable_first(&rconn->rpc->calls, msg->header->request_id);
     struct rpc_async *async = node ? container_of(node, struct rpc_async, node) : NULL;
     if (!async || async->conn != rconn || async->call.type != (enum rpc_type)msg->header->type) {
+        if (msg->header->status >= 0)
+            rconn->late_ns = env_now_ns();
         msg_free(msg); /* its deadline has passed, or there was no such call */
         return;
     }
+    const uint64_t served_ns = msg->header->served_us * NS_PER_US;
+    const uint64_t took_ns = env_now_ns() - async->sent_ns;
+    const uint64_t round_ns = took_ns - MIN(served_ns, took_ns);
+    rconn->round_ns = MIN(rconn->round_ns, round_ns);
+    async->call.fixed_ns = served_ns ? served_ns + rconn->round_ns : UINT64_MAX;
     rconn->silent = false;
     if (rconn->peer)
         rconn->peer->way.heard = true;
@@ -202,6 +209,7 @@ static void deadline_passed(struct timer *timer)
     }
     if (async->conn)
         async->conn->silent = true;
+    async->call.queued = async->conn && async->conn->late_ns > async->sent_ns;
     if (async->conn && !async->head)
         rpc_jam_begin(async->conn);
     rpc_withdraw(async);
@@ -224,7 +232,9 @@ static inline uint32_t call_begin(struct rpc *rpc, struct rpc_conn *rconn, struc
     async->conn = rconn;
     async->head = NULL;
     async->late = rconn && rconn->silent && call->deadline_ns && call->deadline_ns <= env_now_ns();
+    async->sent_ns = env_now_ns();
     call->reply = NULL;
+    call->queued = false;
     struct wire_header header = {
         .level = (uint16_t)level_for(rpc, rconn),
         .type = (uint16_t)call->type,

@@ -260,6 +260,7 @@ void rpc_hello_send(struct rpc_conn *rconn)
     struct wire_header header = {.type = RPC_HELLO, .request_id = HELLO_REQUEST_ID};
     uint32_t head_bytes = rpc_encode(rpc, &header, &hello, sizeof hello, NULL, 0);
     conn_send(rconn->conn, rpc->scratch, head_bytes, (struct buf_slice){0});
+    rconn->hello_ns = env_now_ns();
 }
 
 /* The answer to ours. */
@@ -285,6 +286,7 @@ static int take_answer(struct rpc_conn *rconn, const struct msg *msg)
     rconn->peer_node = rconn->peer->peer_node = hello.node;
     rconn->peer_level = hello.level;
     rconn->peer_incarnation = hello.incarnation;
+    rconn->round_ns = env_now_ns() - rconn->hello_ns;
     renewal_take(tail);
     return 0;
 }

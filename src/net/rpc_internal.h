@@ -81,6 +81,9 @@ struct rpc_conn {
     uint64_t session_id; /* as proved, also by a stranger */
     uint64_t lane_of;    /* the session for which it reads, without being one of its connections */
     struct list calls;   /* not answered yet. During a jam, the last ones keep their requests */
+    uint64_t hello_ns;   /* when we said it */
+    uint64_t round_ns;   /* the shortest round trip of HELLO and our calls */
+    uint64_t late_ns;    /* when a call that had ended was last answered with success */
     uint32_t refs;
     bool silent;              /* a call has timed out, and none was answered since */
     bool greeted;             /* HELLO, or the answer to ours, has come */

@@ -35,25 +35,37 @@ void rpc_request_free(struct rpc_request *request)
     rpc->free_request_count++;
 }
 
-void rpc_answer(struct rpc_conn *rconn, const struct wire_header *asked, int status,
-                const void *body, struct slice tail, struct buf_slice payload)
+static struct wire_header reply_header(const struct wire_header *asked, int status,
+                                       uint64_t served_ns)
 {
-    struct rpc *rpc = rconn->rpc;
-    if (!rconn->conn)
-        return;
-    struct wire_header header = {
+    return (struct wire_header){
         .level = asked->level, /* I7 */
         .type = asked->type,
         .flags = WIRE_REPLY,
         .request_id = asked->request_id,
         .group = asked->group,
         .epoch = asked->epoch,
-        .payload_bytes = payload.bytes,
         .status = status,
+        .served_us = (uint32_t)MIN(served_ns / NS_PER_US + 1, (uint64_t)UINT32_MAX),
     };
+}
+
+static void reply_send(struct rpc_conn *rconn, struct wire_header header, const void *body,
+                       struct slice tail, struct buf_slice payload)
+{
+    struct rpc *rpc = rconn->rpc;
+    if (!rconn->conn)
+        return;
+    header.payload_bytes = payload.bytes;
     uint32_t head_bytes =
-        rpc_encode(rpc, &header, body, body ? rpc_row(asked->type)->reply_bytes : 0, &tail, 1);
+        rpc_encode(rpc, &header, body, body ? rpc_row(header.type)->reply_bytes : 0, &tail, 1);
     conn_send(rconn->conn, rpc->scratch, head_bytes, payload);
+}
+
+void rpc_answer(struct rpc_conn *rconn, const struct wire_header *asked, int status,
+                const void *body, struct slice tail, struct buf_slice payload)
+{
+    reply_send(rconn, reply_header(asked, status, 0), body, tail, payload);
 }
 
 /* ---- what an operator may want to look up ---------------------------------------------------- */
@@ -146,7 +158,9 @@ static void finish(struct rpc_request *request, int status, const void *body, st
     rpc_count_answer(request, status, payload.bytes);
     if (request->rpc->trace_count > 0)
         rpc_trace_answer(request, status, body);
-    rpc_answer(request->conn, request->header, status, body, tail, payload);
+    const uint64_t served_ns = env_now_ns() - request->arrived_ns;
+    reply_send(request->conn, reply_header(request->header, status, served_ns), body, tail,
+               payload);
     rpc_request_free(request);
 }
 

@@ -1,0 +1,79 @@
+# SPDX-License-Identifier: MIT
+"""A mount behind a link of 20 Mbit/s writes and reads twice as much as that carries in io_timeout.
+No call fails, a mount beside the server sees what was written, and nothing crosses the link twice."""
+import concurrent.futures
+import os
+import tempfile
+import time
+
+import cluster
+import network
+from cluster import CLAUDEFS, check, note, put, read, run
+
+SERVER, FAR = 0, 1
+MBIT, TIMEOUT = 20, 5
+READERS, MIB = 12, 1 << 20
+DATA = os.urandom(2 * READERS * MIB)
+
+
+class Meter:
+    """What has crossed the link since it was made."""
+
+    def __init__(self, name):
+        self.name, self.begin = name, time.monotonic()
+        self.before = self.count()
+
+    def count(self):
+        row = next(line for line in network.inside(self.name, "cat", "/proc/net/dev").splitlines() if "eth0:" in line)
+        numbers = row.partition(":")[2].split()
+        return int(numbers[0]) + int(numbers[8])
+
+    def judge(self, what):
+        seconds, share = time.monotonic() - self.begin, (self.count() - self.before) / len(DATA)
+        note(f"{what}: {len(DATA) * 8 / seconds / 1e6:.1f} Mbit/s; the link has carried {share:.2f} times the bytes")
+        check(seconds > TIMEOUT, "the link is slow")
+        check(1 < share < 1.3, "each byte has crossed the link once")
+
+
+def read_part(path, number):
+    size = len(DATA) // READERS
+    with open(path, "rb", buffering=0) as file:
+        return os.pread(file.fileno(), size, number * size)
+
+
+def use(name, near, far):
+    meter = Meter(name)
+    with open(f"{far}/up", "wb", buffering=0) as file:
+        for at in range(0, len(DATA), MIB // 8):
+            file.write(DATA[at:at + MIB // 8])
+        check(read(f"{near}/up") == DATA, "the other mount sees all that was written")
+        os.fsync(file.fileno())
+    meter.judge("one writer")
+    put(f"{near}/down", DATA)
+    meter = Meter(name)
+    with concurrent.futures.ThreadPoolExecutor(READERS) as pool:
+        parts = pool.map(read_part, [f"{far}/down"] * READERS, range(READERS))
+        check(b"".join(parts) == DATA, "what was read")
+    meter.judge(f"{READERS} readers")
+
+
+def test():
+    with network.network(2) as names:
+        network.slow_down(FAR, MBIT)
+        base = tempfile.mkdtemp(prefix="claudefs-test-")
+        folder, near, far = (os.path.join(base, name) for name in ("server", "near", "far"))
+        server = f"{network.address(SERVER)}:7400"
+        os.mkdir(near)
+        os.mkdir(far)
+        try:
+            network.inside(names[SERVER], CLAUDEFS, "init", "--dir", folder, "--size", "4G", "--listen", server)
+            network.inside(names[SERVER], CLAUDEFS, "mount", server, near)
+            network.inside(names[FAR], CLAUDEFS, "mount", server, far, "-o", f"io_timeout={TIMEOUT}s")
+            use(names[FAR], near, far)
+        finally:
+            run(CLAUDEFS, "umount", "--force", far, ok=None)
+            os.rmdir(far)
+            cluster.remove_servers(base, [folder], near)
+
+
+cluster.main(test)
