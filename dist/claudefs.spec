@@ -97,6 +97,8 @@ fi
 %license LICENSE
 %doc README.md docs/limits.md docs/setup.md docs/mount.md docs/operation.md docs/volumes.md
 %{_bindir}/claudefs
+%{_prefix}/lib/systemd/system/claudefs-unsent.service
+%{_prefix}/lib/systemd/system/multi-user.target.wants/claudefs-unsent.service
 %{_prefix}/lib/tmpfiles.d/claudefs.conf
 %{_datadir}/bash-completion/completions/claudefs*
 %{_datadir}/fish/vendor_completions.d/claudefs*

@@ -5,6 +5,11 @@ configure_file(input: 'systemd/claudefsd@.service.in', output: 'claudefsd@.servi
 configure_file(input: 'systemd/claudefs-nfs.service.in', output: 'claudefs-nfs.service',
   configuration: {'sbindir': get_option('prefix') / get_option('sbindir')},
   install_dir: 'lib/systemd/system')
+configure_file(input: 'systemd/claudefs-unsent.service.in', output: 'claudefs-unsent.service',
+  configuration: {'bindir': get_option('prefix') / get_option('bindir')},
+  install_dir: 'lib/systemd/system')
+install_symlink('claudefs-unsent.service', pointing_to: '../claudefs-unsent.service',
+  install_dir: 'lib/systemd/system/multi-user.target.wants')
 install_data('systemd/sysusers-nfs.conf', rename: 'claudefs-nfs.conf', install_dir: 'lib/sysusers.d')
 install_data('systemd/sysusers.conf', rename: 'claudefs.conf', install_dir: 'lib/sysusers.d')
 install_data('systemd/tmpfiles.conf', rename: 'claudefs.conf', install_dir: 'lib/tmpfiles.d')

@@ -31,6 +31,7 @@
 #include "cmd/tier_admin.h"
 #include "cmd/trash_admin.h"
 #include "cmd/uninstall.h"
+#include "cmd/unsent.h"
 #include "cmd/upgrade.h"
 #include "cmd/volume_admin.h"
 
@@ -139,7 +140,7 @@ static const struct command_option mount_options[] = {
      "also mount at each boot: make PATH, and add or replace its line in /etc/fstab"},
     {"show", 0, "PATH", "mount nothing; print what is in force at the mount that PATH lies in"},
     {"foreground", 'f', NULL, "do not go to the background"},
-    {"log", 0, "PATH", "write the log there (default: nowhere)"},
+    {"log", 0, "PATH", "write the log there (default: only its problems, to syslog)"},
     {"pid-file", 0, "PATH", "write the background process's number and start time there"},
     {"source", 0, "TEXT", "what mount(8) and df show (default claudefs:ADDR,...)"},
     {"ready-fd", 0, "FD", "with --foreground: write \"ok\" to this pipe once it is usable"},
@@ -152,6 +153,10 @@ static const struct command_option mount_options[] = {
 };
 static const struct command_option umount_options[] = {
     {"force", 0, NULL, "also while files are open, or writes are not sent yet"}, OPTIONS_END};
+static const struct command_option unsent_options[] = {
+    {"wait", 0, "TIME", "first wait until all is sent, for so long at most"},
+    {"give-up", 0, NULL, "then end the keepers that stay, which loses their writes"},
+    OPTIONS_END};
 static const struct command_option run_options[] = {
     {"stats", 0, NULL, "each process says at its end what was served, and how"}, OPTIONS_END};
 static const struct command_option ls_options[] = {
@@ -729,6 +734,11 @@ static const struct command commands[] = {
      "claudefs mount 10.0.0.1:7400 /mnt/cfs -o io_timeout=30s", mount_options, 0, 2, command_mount},
     {"umount", "PATH", "Unmount", NULL, "claudefs umount /mnt/cfs", umount_options, 1, 1,
      command_umount},
+    {"unsent", "", "List the mounts of this machine that have writes to send, also ended ones",
+     "After an unmount, the mount's keeper stays until servers have its writes. Root sees all\n"
+     "keepers, and a user his own. Writes in a cache_dir are not counted. The exit code is 0 if\n"
+     "none is listed, and else 75. A shutdown by systemd runs this with --wait 80s --give-up.",
+     "claudefs unsent --wait 5m", unsent_options, 0, 0, command_unsent},
     {"run", "PROGRAM [ARGUMENT...]", "Run a program with faster small reads, writes and stats",
      "All after PROGRAM is the program's. It and its children load libclaudefs-preload.so, which\n"
      "answers frequent calls on any mount from memory that the mount shares. They get the same\n"

@@ -22,6 +22,7 @@
 #include "cmd/mount_point.h"
 #include "cmd/mount_show.h"
 #include "cmd/report.h"
+#include "cmd/unsent.h"
 #include "cmd/serve.h"
 #include "env/small_file.h"
 
@@ -114,6 +115,16 @@ static void check_mount(struct doctor *doctor, const char *place)
                     "if ps -C claudefs -o pid,stat,args shows a T, send that process SIGCONT");
 }
 
+static void check_keepers(struct doctor *doctor)
+{
+    const struct unsent_keeper *keepers;
+    const uint32_t count = unsent_list(&keepers);
+    for (const struct unsent_keeper *keeper = keepers; keeper < keepers + count; keeper++) {
+        if (keeper->stays && keeper->is_here)
+            doctor_find(doctor, STATUS_WARN, unsent_text(keeper), unsent_fix(keeper));
+    }
+}
+
 void doctor_check_fuse(struct doctor *doctor)
 {
     const struct machine *machine = &doctor->machine;
@@ -133,6 +144,7 @@ void doctor_check_fuse(struct doctor *doctor)
                     "install the package fuse3");
     for (uint32_t i = 0; i < machine->mount_count; i++)
         check_mount(doctor, machine->mounts[i]);
+    check_keepers(doctor);
     doctor_end(doctor, report_text(FUSE_DEVICE " opens; mounts: %u", machine->mount_count));
 }
 

@@ -178,7 +178,8 @@ CHECK("io-uring", "The doctor makes an io_uring, by which ClaudeFS does its I/O.
 CHECK("devmem", "The doctor asks whether the kernel and a network card have Device Memory TCP.",
       "None. ClaudeFS checks each byte that it receives, so it does not receive into a GPU.",
       "There is nothing to repair.")
-CHECK("fuse", "The doctor opens /dev/fuse, looks for fusermount3, and asks each mount's process.",
+CHECK("fuse",
+      "The doctor tries /dev/fuse, fusermount3 and each mount, and lists keepers that stay.",
       "Without FUSE nothing can be mounted. Servers and claudefs cp work. On a dead mount, every "
       "call fails.",
       "Run modprobe fuse, and install fuse3. Mount a dead mount again.")
@@ -320,9 +321,9 @@ EVENT("keeper-refuse", "No process of a running mount could start for all of io_
       "Remove the cause that the lines keeper-start name.")
 EVENT("keeper-unsent",
       "A mount has ended with writes to send. Servers do not answer, or no process can start.",
-      "Its keeper stays, and tries again. Other mounts do not see those writes yet.",
-      "Let it reach the servers, and remove the cause of any lines keeper-start. Do not shut the "
-      "machine down before. SIGQUIT ends the keeper, and loses them.")
+      "Its keeper stays until it says keeper-sent or mount-lost. Other mounts do not see them yet.",
+      "Let it reach the servers, and remove the cause of any lines keeper-start. claudefs unsent "
+      "lists it. A shutdown waits 80 s for it. SIGQUIT ends the keeper, and loses them.")
 EVENT("keeper-refused", "A mount has ended with writes to send, and servers refuse its key.",
       "Its keeper stays, and sends nothing. Other mounts do not see those writes.",
       "Put a valid key into the file that the mount has used, and send SIGUSR2 to the keeper. "
@@ -344,8 +345,8 @@ EVENT("mount-unsent", "The mount has ended before servers had all that programs 
       "Mount the same cluster again with that cache_dir, before others change these files.")
 EVENT("mount-lost", "A mount has ended, and some of its writes will never reach the servers.",
       "What programs had written last, and not fsynced, may be lost.",
-      "Write those files again. Causes are SIGQUIT, a killed keeper, a full cluster, or another "
-      "mount that has changed the same files meanwhile.")
+      "Write those files again. Causes are SIGQUIT, a shutdown, a killed keeper, a quota, a full "
+      "cluster, or another mount that has changed the same files meanwhile.")
 EVENT("client-cache",
       "The disk of the mount's cache_dir has failed, was slow, or gave wrong bytes.",
       "The mount reads from the servers instead. Programs get the right bytes.",

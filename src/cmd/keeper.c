@@ -41,6 +41,7 @@
  *     has something for servers, the keeper *stays*. Its daemons then wait for servers for ever.
  *     Only SIGQUIT makes it give that up. The log says how much it is. The keeper does not stay for
  *     what lies in a cache_dir, since the next mount needs that directory, and sends it.
+ *     SIGINT and SIGHUP mean the same as SIGTERM. unsent.c lists keepers, also for a shutdown.
  * U8. A keeper that stays must not keep programs waiting where nobody will answer. So it *lets go*
  *     of the device when a daemon has ended the mount, or has died with the option fuse_uring
  *     (front/fuse/queues.c). Linux then fails all calls. That needs no rights, and no unmount.
@@ -76,6 +77,7 @@
 #include "cmd/process.h"
 #include "cmd/program_log.h"
 #include "cmd/report.h"
+#include "cmd/unsent.h"
 #include "env/linux.h"
 #include "front/fuse/deputy.h"
 
@@ -101,6 +103,7 @@ struct keeper {
     struct fuse_keep_fds fds; /* those that daemons get */
     int socket;               /* the keeper's end */
     int servers_fd;
+    int note_fd;  /* for claudefs unsent */
     int ended_fd; /* stands for a device whose mount has ended (U8) */
     sigset_t signals;
     int signals_fd; /* can be read while one of them waits */
@@ -273,7 +276,7 @@ static int await_signal(struct keeper *keeper, uint64_t ms, bool is_away)
     const struct timespec duration = {(time_t)(ms / 1000), (long)(ms % 1000) * 1000000};
     int signo = sigtimedwait(&keeper->signals, NULL, ms == UINT64_MAX ? NULL : &duration);
     keeper->may_lose |= signo == SIGQUIT;
-    signo = signo == SIGQUIT ? SIGTERM : signo;
+    signo = signo == SIGQUIT || signo == SIGHUP ? SIGTERM : signo;
     keeper->is_to_end |= signo == SIGTERM || signo == SIGINT;
     return signo;
 }
@@ -391,14 +394,6 @@ static int end_mount(const struct keeper *keeper, enum mount_end how)
     return mount_end(place, how);
 }
 
-/* Empty: there is nothing. */
-static void unsent_print(struct kept_unsent unsent, char text[MOUNT_UNSENT_TEXT])
-{
-    mount_unsent_print(unsent, text);
-    if (!text[0] && unsent.times)
-        snprintf(text, MOUNT_UNSENT_TEXT, "times of modification");
-}
-
 /* U7. No daemon has sealed them (D3 in mount_cache.c). */
 static void tell_cached(const struct keeper *keeper)
 {
@@ -487,11 +482,12 @@ static bool must_stay(struct keeper *keeper)
     if (keeper->may_lose || !unsent[0])
         return false;
     if (!keeper->stays)
-        log_error("keeper-unsent",
-                  "path=%s unsent=\"%s\" effect=\"the keeper stays until a daemon sends them\" "
-                  "fix=\"let it start one that reaches servers; kill -QUIT %d loses them\"",
-                  keeper->serve->path, unsent, keeper->pid);
+        log_warn("keeper-unsent",
+                 "path=%s unsent=\"%s\" effect=\"the keeper stays until a daemon sends them\" "
+                 "fix=\"let it start one that reaches servers; kill -QUIT %d loses them\"",
+                 keeper->serve->path, unsent, keeper->pid);
     keeper->stays = true;
+    unsent_note_stays(keeper->note_fd);
     return true;
 }
 
@@ -627,6 +623,9 @@ static int keeper_open(struct keeper *keeper)
         socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, sockets) < 0 ||
         pipe2(ends, O_CLOEXEC) < 0)
         return -errno;
+    keeper->note_fd = unsent_note_open(keeper->serve->path, keeper->fds.memory);
+    if (keeper->note_fd < 0)
+        return keeper->note_fd;
     close(ends[0]);
     keeper->ended_fd = ends[1]; /* fuse_device_has_ended says so of it */
     keeper->socket = sockets[0];
@@ -638,6 +637,10 @@ static int keeper_open(struct keeper *keeper)
     sigaddset(&keeper->signals, SIGTERM);
     sigaddset(&keeper->signals, SIGINT);
     sigaddset(&keeper->signals, SIGQUIT);
+    if (signal(SIGHUP, SIG_DFL) != SIG_IGN) /* systemd ends a login by SIGTERM and this */
+        sigaddset(&keeper->signals, SIGHUP);
+    else
+        (void)signal(SIGHUP, SIG_IGN); /* nohup */
     sigaddset(&keeper->signals, SIGUSR2);
     sigaddset(&keeper->signals, MOUNT_PING_SIGNAL);
     keeper->deputy = fuse_deputy_new(&keeper->fds);
@@ -657,7 +660,7 @@ int keeper_run(const struct mount_serve *serve, uint64_t patience_ms)
     struct mount_serve own = *serve;
     struct keeper keeper = {
         .pid = getpid(), .serve = &own, .end_ms = UINT64_MAX, .patience_ms = patience_ms};
-    program_log_start();
+    program_log_start_mount(LOG_WARN);
     const int result = keeper_open(&keeper);
     int exit_code = result < 0 ? give_up(&keeper, error_text(result)) : -1;
     while (exit_code < 0) {

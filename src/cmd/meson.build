@@ -5,7 +5,7 @@ cmd_lib = static_library('cmd', files(
   'audit.c', 'bucket_admin.c', 'bucket_restore.c', 'command.c', 'demo.c', 'demo_dir.c', 'demo_nodes.c', 'demo_up.c', 'device.c', 'device_check.c', 'device_find.c',
   'device_probe.c', 'device_watch.c', 'heap_watch.c', 'dir_names.c', 'file_change.c', 'file_copy.c', 'file_path.c', 'file_show.c', 'files.c', 'format.c', 'format_command.c',
   'fsck.c', 'copies_admin.c', 'group_admin.c', 'join.c', 'keeper.c', 'key_admin.c', 'key_rights.c', 'keys.c', 'mount.c', 'mount_cache.c', 'mount_helper.c', 'mount_options.c',
-  'complete.c', 'dispatch.c', 'run.c', 'fstab.c', 'mount_fstab.c', 'service.c', 'supervisor.c', 'uninstall.c', 'uninstall_server.c',
+  'complete.c', 'dispatch.c', 'run.c', 'fstab.c', 'mount_fstab.c', 'service.c', 'supervisor.c', 'uninstall.c', 'uninstall_server.c', 'unsent.c',
   'doctor.c', 'doctor_devmem.c', 'doctor_machine.c', 'doctor_net.c', 'doctor_nfs.c', 'doctor_onc.c', 'explain.c', 'file_info.c', 'job_admin.c', 'machine.c', 'redact.c', 'support.c',
   'export_admin.c', 'export_folder.c', 'export_terms.c',
   'conflict.c', 'conflict_restore.c', 'hook.c', 'site_admin.c', 'site_state.c', 'site_token.c', 'status_site.c',

@@ -18,6 +18,7 @@
 #include "cmd/mount_show.h"
 #include "cmd/process.h"
 #include "cmd/report.h"
+#include "cmd/service.h"
 
 enum { READY_TIMEOUT_MS = 20000 };
 
@@ -162,6 +163,8 @@ int mount_start(const struct mount_start *given)
         return not_mounted(&start, text);
     if (!mount_present(start.path))
         return not_mounted(&start, "its process serves a mount that cannot be seen from here");
+    if (!mount_is_awaited(start.path)) /* systemctl might look there, and wait for us */
+        service_unsent_start();
     return EX_OK;
 }
 
@@ -297,7 +300,7 @@ int command_umount(const struct command_line *line)
                              .why = why,
                              .effect = "nothing was changed",
                              .fix = "try again when servers answer and no program writes; with "
-                                    "--force, the keeper stays to send them"});
+                                    "--force, the keeper stays to send them (claudefs unsent)"});
     int result = mount_end(path, force ? MOUNT_END_FORCE : MOUNT_END_ORDERLY);
     if (result == 0)
         return EX_OK;

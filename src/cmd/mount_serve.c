@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/mount.h>
+#include <sys/socket.h>
 #include <sys/stat.h>
 #include <sysexits.h>
 #include <unistd.h>
@@ -31,6 +32,8 @@
 #define CONNECT_TIMEOUT_NS (10 * NS_PER_S)
 #define STOP_NS            (2 * NS_PER_S)
 #define KEY_LOOK_NS        (200 * NS_PER_MS)
+
+enum { LOST_FILES_MAX = 100 }; /* that the log names */
 
 struct serving {
     const struct mount_serve *serve;
@@ -108,11 +111,22 @@ static may_yield void alone_fiber(void *arg)
     linux_reactor_stop(serving->reactor);
 }
 
+/* It has made the socket. */
+static bool has_keeper(const struct mount_serve *serve)
+{
+    struct ucred maker;
+    socklen_t bytes = sizeof maker;
+    return getsockopt(serve->fds.keeper, SOL_SOCKET, SO_PEERCRED, &maker, &bytes) == 0 &&
+           maker.pid == getppid();
+}
+
 /* The keeper has been killed (keeper.c). The place stays a mount, so that nobody writes into the
  * directory below. */
 static void on_alone(void *context, int signo)
 {
     struct serving *serving = context;
+    if (has_keeper(serving->serve))
+        return; /* a hangup goes to all processes, and the keeper knows what to do */
     log_warn("mount-signal",
              "signal=%d path=%s why=\"its keeper was killed\" effect=\"the mount ends\" "
              "fix=\"mount there again\"",
@@ -270,17 +284,37 @@ static void tell_loss(const struct serving *serving)
                   serving->serve->path, unsent);
 }
 
-/* No program is left that could hear of them. */
-static void tell_late_losses(const struct serving *serving)
+/* A line for each file whose loss no fsync has told, also in an earlier daemon. Their number. */
+static uint32_t tell_files(const struct serving *serving)
+{
+    const struct client_kept *kept = serving->kept;
+    uint32_t count = 0;
+    for (const struct kept_loss *row = kept->losses; row < kept->losses + kept->losses_top; row++) {
+        if (row->ino != 0 && row->unheard && count++ < LOST_FILES_MAX)
+            log_error("mount-lost",
+                      "path=%s lost=\"the last changes of a file\" error=%s "
+                      "fix=\"mount again; find -inum %llu names the file\"",
+                      serving->serve->path, error_name(row->error), (unsigned long long)row->ino);
+    }
+    return count;
+}
+
+/* No program is left that could hear of a loss. */
+static void tell_end(const struct serving *serving, bool is_last)
 {
     struct client_stats stats;
     client_stats(serving->client, &stats);
-    if (stats.late_losses > 0)
-        log_error(
-            "mount-lost",
-            "path=%s lost=\"some writes or names\" why=\"servers have refused them, or another "
-            "mount was first; see the lines above\"",
-            serving->serve->path);
+    const bool has_stayed =
+        is_last && serving->serve->keeper_stays && !kept_has_unsent(serving->kept);
+    const uint32_t files = has_stayed || stats.late_losses > 0 ? tell_files(serving) : 0;
+    if (files > 0 || stats.late_losses > 0)
+        log_error("mount-lost",
+                  "path=%s lost=\"some writes or names\" files=%u why=\"servers have refused "
+                  "them, or another mount was first; see the lines above\"",
+                  serving->serve->path, files);
+    else if (has_stayed)
+        log_info("keeper-sent", "path=%s effect=\"nothing is left to send, and the keeper ends\"",
+                 serving->serve->path);
 }
 
 static const char *why_not(int result)
@@ -318,7 +352,7 @@ int mount_serve(const struct mount_serve *serve)
         result = mount_options_parse(serve->options, &serving.options, &why);
     if (result == 0 && serving.options.key_path)
         setenv("CLAUDEFS_KEY", serving.options.key_path, 1);
-    program_log_start();
+    program_log_start_mount(serve->keeper_stays ? LOG_INFO : LOG_WARN);
     signal(SIGPIPE, SIG_IGN);
     linux_thread_wake_soon();
     if (result == 0)
@@ -337,7 +371,7 @@ int mount_serve(const struct mount_serve *serve)
     if (result >= 0)
         result = session_run("mount", serve_fiber, &serving);
     if (serving.client)
-        tell_late_losses(&serving);
+        tell_end(&serving, result == 0);
     if (result == 0 && !mount_cache_keeps() && !serving.is_alone && kept_has_unsent(serving.kept))
         result = 1; /* U7 in keeper.c */
     if (result == 0)

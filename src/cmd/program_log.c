@@ -5,13 +5,17 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/socket.h>
 #include <sys/stat.h>
+#include <sys/sysmacros.h>
+#include <sys/un.h>
 #include <time.h>
 #include <unistd.h>
 
-#include "base/log.h"
+enum { ROOM_WAIT_MS = 100, SYSLOG_DAEMON = 3 << 3, SYSLOG_BYTES = 2048 };
 
-enum { ROOM_WAIT_MS = 100 };
+/* Of syslog(3). */
+static const int priorities[] = {[LOG_ERROR] = 3, [LOG_WARN] = 4, [LOG_INFO] = 6, [LOG_DEBUG] = 7};
 
 /* A reader of the log who stands still must not hold up a server, a mount or its keeper. */
 static bool has_room(void)
@@ -48,10 +52,23 @@ static void log_line(void *context, enum log_level level, const char *line)
 /* The journal has its own times, and reads a priority of syslog(3) in front. */
 static void journal_line(void *context, enum log_level level, const char *line)
 {
-    static const int priorities[] = {
-        [LOG_ERROR] = 3, [LOG_WARN] = 4, [LOG_INFO] = 6, [LOG_DEBUG] = 7};
     if (has_room())
         fprintf(stderr, "<%d>%s\n", priorities[level], line);
+}
+
+/* syslog(3) would wait for a reader who stands still. */
+static void system_line(void *context, enum log_level level, const char *line)
+{
+    static const struct sockaddr_un address = {AF_UNIX, "/dev/log"};
+    char text[SYSLOG_BYTES];
+    snprintf(text, sizeof text, "<%d>claudefs[%d]: %s", SYSLOG_DAEMON + priorities[level], getpid(),
+             line);
+    const int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    if (fd < 0)
+        return;
+    (void)sendto(fd, text, strlen(text), 0, (const struct sockaddr *)&address,
+                 sizeof address); /* the machine may have no such log */
+    close(fd);
 }
 
 /* Children inherit JOURNAL_STREAM, also those whose standard error is a file. */
@@ -72,4 +89,14 @@ void program_log_start(void)
     const char *level = getenv("CFS_LOG");
     log_set_sink(logs_to_journal() ? journal_line : log_line, NULL);
     log_set_level(level && strcmp(level, "debug") == 0 ? LOG_DEBUG : LOG_INFO);
+}
+
+void program_log_start_mount(enum log_level level)
+{
+    struct stat log;
+    program_log_start();
+    if (fstat(STDERR_FILENO, &log) < 0 || !S_ISCHR(log.st_mode) || log.st_rdev != makedev(1, 3))
+        return;
+    log_set_sink(system_line, NULL);
+    log_set_level(level);
 }

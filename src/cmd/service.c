@@ -105,13 +105,13 @@ static bool systemctl(const char *verb, const char *unit)
 }
 
 /* A program in a build tree must not start the installed server, which is another version. */
-static bool is_installed(void)
+static bool is_installed(const char *unit)
 {
     char dir[1024];
     if (process_program_dir(dir, sizeof dir) < 0 ||
         (strcmp(dir, "/usr/bin") != 0 && strcmp(dir, "/usr/local/bin") != 0))
         return false;
-    return access(report_text("%s/../lib/systemd/system/claudefsd@.service", dir), F_OK) == 0;
+    return access(report_text("%s/../lib/systemd/system/%s", dir, unit), F_OK) == 0;
 }
 
 static bool is_plain(const char *path)
@@ -123,7 +123,7 @@ static bool is_plain(const char *path)
 
 bool service_is_possible(const char *dir, const char *disk)
 {
-    if (geteuid() != 0 || !systemd_runs() || !is_installed())
+    if (geteuid() != 0 || !systemd_runs() || !is_installed("claudefsd@.service"))
         return false;
     const char *why = NULL;
     if (getenv("XDG_STATE_HOME"))
@@ -230,6 +230,14 @@ void service_fstab_changed(const char *gone)
     if (automount && systemctl("is-active", automount))
         (void)systemctl("stop", automount); /* systemctl says what fails */
     (void)systemctl("daemon-reload", NULL);
+}
+
+void service_unsent_start(void)
+{
+    static const char unit[] = "claudefs-unsent.service";
+    static const char *const argv[] = {"systemctl", "--quiet", "--no-block", "start", unit, NULL};
+    if (geteuid() == 0 && systemd_runs() && is_installed(unit) && !systemctl("is-active", unit))
+        (void)!process_run(argv); /* systemctl says what fails */
 }
 
 /* ---- the NFS gateway ------------------------------------------------------------------------- */

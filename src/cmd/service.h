@@ -34,6 +34,10 @@ bool service_nfs_is_used(void);
 /* Stop it, and do not start it at boot. EX_OK, or an exit code after a report. */
 must_check int service_nfs_remove(void);
 
+/* Let the next shutdown wait for keepers: dist/systemd/claudefs-unsent.service. Each boot starts
+ * that unit, but there may have been none since the installation. */
+void service_unsent_start(void);
+
 /* Have systemd, if it runs, read /etc/fstab again. gone: NULL, or a mount point whose line has
  * been removed. */
 void service_fstab_changed(const char *gone);

@@ -39,6 +39,7 @@
 #include "cmd/serve.h"
 #include "cmd/service.h"
 #include "cmd/uninstall_server.h"
+#include "cmd/unsent.h"
 
 struct traces {
     struct leaver server;
@@ -158,6 +159,22 @@ static int await_mounts(const struct traces *traces, bool force)
     return EX_OK;
 }
 
+/* The same for mounts that have ended. */
+static int mind_keepers(bool force)
+{
+    const struct unsent_keeper *keepers;
+    const uint32_t count = unsent_list(&keepers);
+    for (const struct unsent_keeper *keeper = keepers; keeper < keepers + count; keeper++) {
+        if (!keeper->stays || !keeper->is_here)
+            continue;
+        if (!force)
+            return refuse(EX_TEMPFAIL, NULL, unsent_text(keeper),
+                          report_text("%s; or add --force", unsent_fix(keeper)));
+        printf("%s, until kill -QUIT\n", unsent_text(keeper));
+    }
+    return EX_OK;
+}
+
 static int remove_traces(const struct traces *traces)
 {
     for (uint32_t i = 0; i < traces->mount_count; i++) {
@@ -227,6 +244,8 @@ int command_uninstall(const struct command_line *line)
     if (command_flag(line, "dry-run"))
         return EX_OK;
     exit_code = command_flag(line, "yes") ? EX_OK : confirm();
+    if (exit_code == EX_OK && !named)
+        exit_code = mind_keepers(command_flag(line, "force"));
     if (exit_code == EX_OK)
         exit_code = await_mounts(traces, command_flag(line, "force"));
     if (exit_code == EX_OK)

@@ -303,7 +303,7 @@ def without_notifier(one, two, keeper):
             check(mapped[:3] == b"new", "a mapping shows another mount's write after the notifier's death")
 
 
-def without_keeper(demo, name, end):
+def without_keeper(demo, name):
     """Who ends the keeper ends the mount. Nothing is lost, and a new one at the same place works."""
     mnt, pid_file = os.path.join(demo.scratch, name), os.path.join(demo.scratch, name + ".pid")
     mount = [CLAUDEFS, "mount", ",".join(node["addr"] for node in demo.status()["nodes"]), mnt]
@@ -317,7 +317,7 @@ def without_keeper(demo, name, end):
         file = os.open(os.path.join(mnt, name), os.O_CREAT | os.O_WRONLY)
         for number in range(1000):
             os.write(file, b"%7d\n" % number)
-        end(keeper)
+        os.kill(keeper, signal.SIGKILL)
         wait_for(lambda: start_ticks(daemon) is None, 5, "the daemon to end")
         wait_for(lambda: start_ticks(notifier) is None, 5, "its notifier to end")
         for call in (lambda: os.listdir(mnt), lambda: os.close(file)):
@@ -761,8 +761,7 @@ def test():
              "the processes of the mount to end")
 
     demo.up()
-    without_keeper(demo, "alone", lambda keeper: os.kill(keeper, signal.SIGKILL))
-    without_keeper(demo, "hangup", lambda keeper: os.killpg(keeper, signal.SIGHUP))
+    without_keeper(demo, "alone")
     run("umount", demo.mnt)
     upgrade(demo)
     without_key_file(demo)

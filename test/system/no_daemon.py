@@ -12,6 +12,7 @@ import re
 import resource
 import shutil
 import signal
+import struct
 import subprocess
 import time
 
@@ -85,7 +86,7 @@ class Mount:
     def feed(self):
         prlimit(self.keeper, resource.RLIMIT_AS, self.limits)
 
-    def kill_with_unsent(self, closes=False):
+    def kill_with_unsent(self, closes=False, last=DATA):
         """The daemon dies with bytes that no server has."""
         daemon = cluster.child(self.keeper)
         with SERVERS, contextlib.ExitStack() as stops:
@@ -93,7 +94,7 @@ class Mount:
             os.fsync(self.file)
             os.write(self.file, DATA)  # the lease is fresh now
             stop_servers(self.demo, stops)
-            os.write(self.file, DATA)
+            os.write(self.file, last)
             if closes:
                 os.close(self.file)
             os.kill(daemon, signal.SIGKILL)
@@ -348,8 +349,9 @@ def unmounted_in_outage():
     """No daemon dies. Mounts end with bytes to send, and servers are back only after that. The scene has servers of its own."""
     demo = Cluster(nodes=1, copies=1, size="1G")
     with contextlib.ExitStack() as stack:
-        options = {"plain": "metrics=" + (metrics := cluster.own_host() + ":19555"), "hasty": "io_timeout=1500ms", "forced": "rw", "busy": "rw", "quitting": "rw"}
-        plain, hasty, forced, busy, quitting = every = [stack.enter_context(Mount(demo, *row)) for row in options.items()]
+        options = {"plain": "metrics=" + (metrics := cluster.own_host() + ":19555"), "hasty": "io_timeout=1500ms", "forced": "rw", "busy": "rw", "quitting": "rw",
+                   "logout": "rw"}
+        plain, hasty, forced, busy, quitting, logout = every = [stack.enter_context(Mount(demo, *row)) for row in options.items()]
         for mount in every:
             os.write(mount.file, DATA)
             os.fsync(mount.file)
@@ -364,15 +366,18 @@ def unmounted_in_outage():
                 run(*command, mount.path, timeout=END)
             os.kill(busy.keeper, signal.SIGTERM)
             os.kill(quitting.keeper, signal.SIGQUIT)
-            for mount in plain, hasty, forced, busy:
+            for signal_number in signal.SIGTERM, signal.SIGHUP:  # as systemd ends a login
+                os.killpg(logout.keeper, signal_number)
+            for mount in plain, hasty, forced, busy, logout:
                 mount.await_log("keeper-unsent")
             plain.await_log("fuse-resume")
             check(cluster.read_text(plain.log).count(metrics) == 1, "a keeper that stays takes the next mount's port for metrics")
             wait_for(lambda: cluster.error_of(lambda: os.fsync(busy.file)) == errno.ENOTCONN, 20, "an open file to fail for good")
             quitting.await_end()
-        for mount in plain, hasty, forced, busy:
+        for mount in plain, hasty, forced, busy, logout:
             mount.await_end()
             mount.has_arrived()
+            check("keeper-sent" in cluster.read_text(mount.log), f"{mount.name}: the log does not say that all is sent")
             check("mount-lost" not in cluster.read_text(mount.log), f"{mount.name}: the log tells of a loss")
         check(re.search(r'mount-lost .* lost="\d00000 bytes', cluster.read_text(quitting.log)), "the log says what SIGQUIT loses")
 
@@ -400,6 +405,70 @@ def unwelcome(demo):
         revoked.has_arrived()
         overtaken.await_end()
         check("mount-lost" in cluster.read_text(overtaken.log), "the log tells of no loss")
+
+
+def refused_late(demo):
+    """While keepers stay, one's file is removed, and another one meets a quota. Both end."""
+    demo.claudefs("volume", "create", "/limited-volume")
+    with Mount(demo, "removed", "hard") as removed, Mount(demo, "quota", "hard,root=/limited-volume") as quota:
+        for mount in removed, quota:
+            mount.starve()
+            mount.kill_with_unsent(closes=True, last=30 * DATA)
+            os.kill(mount.keeper, signal.SIGTERM)
+        os.unlink(f"{demo.mnt}/removed-file")
+        demo.claudefs("quota", "set", "/limited-volume", "bytes=1M")
+        for mount in removed, quota:
+            mount.await_log("keeper-unsent")
+            mount.feed()
+        for mount in removed, quota:
+            mount.await_end()
+        check("mount-lost" not in cluster.read_text(removed.log), "a removed file counts as a loss")
+        said, number = cluster.read_text(quota.log), os.stat(f"{demo.mnt}/limited-volume/quota-file").st_ino
+        check(re.search(rf"mount-lost .*QUOT.* -inum {number} ", said) and "keeper-sent" not in said, f"the log does not name the file: {said[-1000:]}")
+
+
+def listed(demo):
+    """Commands name a keeper that stays, also a stopped one. Those of other scenes may be listed, too."""
+    def unsent(*user):
+        return run(*user, CLAUDEFS, "unsent", ok=(0, 75))
+    with Mount(demo, "listed", "hard") as mount:
+        check(mount.path not in unsent(), "a mount that has sent all is listed")
+        mount.starve()
+        mount.kill_with_unsent(closes=True)
+        check(re.search(rf"{mount.path}, with the keeper {mount.keeper}, has yet to send \d00000 bytes", unsent()), "a mount that runs")
+        end_by_umount(mount)
+        mount.await_log("keeper-unsent")
+        line = rf"{mount.path} has ended, and its keeper {mount.keeper} stays for \d00000 bytes.*\n.*kill -QUIT {mount.keeper} "
+        with forks.stopped(mount.keeper):
+            check(re.search(line, run(CLAUDEFS, "unsent", "--wait", "100ms", ok=(75,))), "a keeper that stays")
+        check(re.search(line, run(CLAUDEFS, "doctor", "--dir", demo.dir, ok=(1, 2))), "the doctor names it")
+        check(mount.path not in unsent(*NOBODY), "another user sees it")
+        mount.feed()
+        mount.await_end()
+        check(mount.path not in unsent(), "it is listed after its end")
+
+
+def forged(_demo):
+    """A user plays a keeper. Root hears whose it is, gets no control characters, and opens no other file for him."""
+    def play(path, memory, locks):
+        libc, set_dumpable, set_name = ctypes.CDLL(None), 4, 15
+        os.setresuid(USER, USER, USER)
+        libc.prctl(set_dumpable, 1)
+        libc.prctl(set_name, b"claudefs")
+        os.write(own := os.memfd_create("claudefs-keeper"), struct.pack("iB3x4096s", memory(), True, path))
+        if locks:
+            fcntl.lockf(own, fcntl.LOCK_EX)
+        os.kill(os.getpid(), signal.SIGSTOP)
+    with contextlib.ExitStack() as stack:
+        for role in ((b"/forged\n\x1b", lambda: os.memfd_create("any"), True), (b"/no-lock", lambda: os.memfd_create("any"), False),
+                     (b"/no-memory", lambda: os.pipe()[0], True)):
+            stack.callback(os.waitpid, pid := forks.start(lambda: play(*role)), 0)
+            stack.callback(os.kill, pid, signal.SIGKILL)
+            os.waitpid(pid, os.WUNTRACED)
+        if cluster.error_of(lambda: os.readlink(f"/proc/{pid}/fd/0")) == errno.EACCES:
+            return note("forged: skipped, root lacks CAP_SYS_PTRACE")
+        said = run(CLAUDEFS, "unsent", ok=(75,))
+        check(f"user {USER}: /forged\\x0a\\x1b has ended" in said and "/no-" not in said, f"root hears: {said}")
 
 
 def only_time(demo):
@@ -536,7 +605,7 @@ def test():
     demo = Cluster(size="1G")
     home = home_of_user(demo)
     scenes = [(refused,), (locked_again,), (held,), (writeback,), (given_up,), (start_hangs,), (starts_slowly,), (scarce,), (forced,), (only_time,), (queues, None),
-              (several_files,), (cached,), (small_core,), (limited,), (unwelcome,),
+              (several_files,), (cached,), (small_core,), (limited,), (unwelcome,), (refused_late,), (listed,), (forged,),
               (ended, "unmounted", end_by_umount),
               (ended, "terminated", lambda mount: os.kill(mount.keeper, signal.SIGTERM))]
     if home:

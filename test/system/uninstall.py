@@ -153,8 +153,12 @@ def unsent(client, server, mnt):
         file.write(bytes(100000))
     try:
         check("servers have not got" in client.uninstall("--yes", code=75) and mounts(mnt), "unsent writes stop it")
+        client("umount", "--force", mnt)
+        wait_for(lambda: f"{mnt} has ended" in client("unsent", ok=None), 20, "the keeper to stay", step=0.1)
+        check("its keeper" in client.uninstall("--yes", code=75), "so does a keeper that stays")
     finally:
         os.kill(pid, signal.SIGCONT)
+    wait_for(lambda: mnt not in client("unsent", ok=None), 20, "the keeper to end", step=0.1)
     client.uninstall("--yes")
     server.uninstall("--yes", "--force")
 
