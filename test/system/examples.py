@@ -500,6 +500,7 @@ def reference_operator(world, server):
     shows(world.tries(server, "job resume", "job cancel", "job rate", "key add", "key ls"), "lab")
     world.tries(server, "key revoke", "explain", "support bundle", "upgrade status", "upgrade finalize")
     shows(server("claudefs explain EIO"), "EIO")
+    shows(world.tries(server, "unsent"), "no mount of this machine has writes to send")
     refused(server, world.example("group skip"), "has not halted")  # halted.py has one that has
 
 
