@@ -121,6 +121,7 @@ static void writes_body(void)
 {
     start();
     gather_crowd(write_fiber);
+    fiber_sleep(NS_PER_S / 2); /* then the group counts as stalled (N4 in net/throttle.c) */
     const uint64_t start_ns = env_now_ns();
     CHECK(write_at(test.well, 0, bytes, BLOCK) == 0 && env_now_ns() < start_ns + SOON_NS);
     end_crowd();
