@@ -271,6 +271,34 @@ static void the_line_ends_without_servers(void **state)
     fake_play(9, outage_body);
 }
 
+/* ---- answers that always come too late ------------------------------------------------------- */
+
+static void late_server_body(void)
+{
+    start(FAST, NS_PER_MS, CLIENT_IO_TIMEOUT_NS);
+    (void)run_programs(write_file, 1);
+    fake.object_ns = MAP_ASK_TRY_NS + 2 * NS_PER_S;
+    CHECK(run_programs(read_in_vain, 1) < CLIENT_IO_TIMEOUT_NS + SOON_NS);
+}
+
+static void a_late_server_is_no_excuse(void **state)
+{
+    fake_play(10, late_server_body);
+}
+
+static void late_link_body(void)
+{
+    start(FAST, NS_PER_MS, CLIENT_IO_TIMEOUT_NS);
+    (void)run_programs(write_file, FILES);
+    set_link(FAST, MAP_ASK_TRY_NS * 6 / 10);
+    CHECK(run_programs(read_in_vain, FILES * FILE_MIBS) < 7 * CLIENT_IO_TIMEOUT_NS);
+}
+
+static void a_hopeless_link_ends_calls(void **state)
+{
+    fake_play(11, late_link_body);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -283,6 +311,8 @@ int main(void)
         cmocka_unit_test(a_link_becomes_fast),
         cmocka_unit_test(a_silent_group_holds_nobody_up),
         cmocka_unit_test(the_line_ends_without_servers),
+        cmocka_unit_test(a_late_server_is_no_excuse),
+        cmocka_unit_test(a_hopeless_link_ends_calls),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -24,7 +24,8 @@
  *     counts, too, because the other one stands still while the machine is suspended.
  * A6. Each attempt of a request with a throttle waits for room there. The deadline is for silence.
  *     So the time in which bytes of earlier requests arrive does not count (N5 in net/throttle.c).
- */
+ *     Nor does an attempt that times out behind late answers. But on a link that is too slow, these
+ *     are the answers to its own earlier attempts. So that excuse ends after DRAIN_NS. */
 #include "map/map_internal.h"
 
 #include "base/errors.h"
@@ -32,6 +33,7 @@
 #include "base/plant.h"
 
 enum { FREE_FLIGHTS_MAX = 64 };
+#define DRAIN_NS (240 * NS_PER_S) /* A6; 3 Mbit/s carry all runs of write-behind in that time */
 
 struct flight {
     struct rpc_async async;
@@ -242,8 +244,6 @@ static may_yield int send(struct map_asker *asker, struct map_ask *ask, const st
         }
     }
     ask->rpc = flight->async.call;
-    if (ask->pass.throttle && ask->rpc.queued && ask->deadline_ns) /* A6 */
-        ask->deadline_ns += env_now_ns() - sent_ns;
     if (!rpc_was_unsent(&flight->async))
         note_doubt(ask, sent_ns, sent_wall_ns);
     flight_free(flight);
@@ -297,8 +297,17 @@ static may_yield bool await_throttle(struct map_ask *ask)
     return env_now_ns() < ask->deadline_ns;
 }
 
+/* A6. An attempt has failed. began_ns: of the request. */
+static void excuse_attempt(struct map_ask *ask, uint64_t began_ns)
+{
+    ask->rpc.queued &= env_now_ns() < began_ns + DRAIN_NS; /* the throttle excuses others by it */
+    if (ask->pass.throttle && ask->rpc.queued && ask->deadline_ns)
+        ask->deadline_ns += env_now_ns() - ask->pass.since_ns;
+}
+
 static may_yield int ask_until_final(struct map_asker *asker, struct map_ask *ask)
 {
+    const uint64_t began_ns = env_now_ns();
     uint64_t backoff_ns = MAP_ASK_BACKOFF_MIN_NS;
     ask->attempts = 0;
     for (;;) {
@@ -323,6 +332,7 @@ static may_yield int ask_until_final(struct map_asker *asker, struct map_ask *as
             ask->cold_starts = place.cold_starts;
             return status;
         }
+        excuse_attempt(ask, began_ns);
         map_ask_fini(ask);
         uint64_t now_ns = env_now_ns();
         if (ask->deadline_ns && now_ns >= ask->deadline_ns) {

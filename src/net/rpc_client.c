@@ -18,6 +18,7 @@
 
 #define LATE_NS     (10 * NS_PER_MS) /* a timer that fires so late tells that we slept */
 #define CATCH_UP_NS (50 * NS_PER_MS)
+#define PROMPT_NS   NS_PER_S /* a server that needs longer is late itself, and not its link */
 
 static uint64_t addr_hash(const struct net_addr *addr)
 {
@@ -101,13 +102,13 @@ void rpc_call_answered(struct rpc_conn *rconn, struct msg *msg)
 {
     struct htable_node *node = htable_first(&rconn->rpc->calls, msg->header->request_id);
     struct rpc_async *async = node ? container_of(node, struct rpc_async, node) : NULL;
+    const uint64_t served_ns = msg->header->served_us * NS_PER_US;
     if (!async || async->conn != rconn || async->call.type != (enum rpc_type)msg->header->type) {
-        if (msg->header->status >= 0)
+        if (msg->header->status >= 0 && served_ns < PROMPT_NS)
             rconn->late_ns = env_now_ns();
         msg_free(msg); /* its deadline has passed, or there was no such call */
         return;
     }
-    const uint64_t served_ns = msg->header->served_us * NS_PER_US;
     const uint64_t took_ns = env_now_ns() - async->sent_ns;
     const uint64_t round_ns = took_ns - MIN(served_ns, took_ns);
     rconn->round_ns = MIN(rconn->round_ns, round_ns);
