@@ -299,6 +299,32 @@ static void a_hopeless_link_ends_calls(void **state)
     fake_play(11, late_link_body);
 }
 
+/* ---- the tier -------------------------------------------------------------------------------- */
+
+static void store_fiber(void *arg)
+{
+    fiber_sleep(3 * TIMEOUT_NS);
+    fake.faults[RPC_OBJ_READ].count = 0;
+    fake.object_ns = 0;
+}
+
+/* Servers wait for the store before they refuse (data/fetch.c). A new client waits for it as long
+ * as any other, and reads of other files do not stand behind those that do. */
+static void store_away_body(void)
+{
+    start(FAST, NS_PER_MS, TIMEOUT_NS);
+    (void)run_programs(write_file, FILES);
+    fake.faults[RPC_OBJ_READ] = (struct fake_fault){.count = UINT32_MAX, .error = -ERR_NO_BUCKET};
+    fake.object_ns = 2 * NS_PER_S;
+    fiber_spawn("store", store_fiber, NULL);
+    (void)run_programs(read_mib, FILES * FILE_MIBS);
+}
+
+static void a_store_is_away(void **state)
+{
+    fake_play(12, store_away_body);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -313,6 +339,7 @@ int main(void)
         cmocka_unit_test(the_line_ends_without_servers),
         cmocka_unit_test(a_late_server_is_no_excuse),
         cmocka_unit_test(a_hopeless_link_ends_calls),
+        cmocka_unit_test(a_store_is_away),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -17,6 +17,8 @@
  * Invariants.
  * N1. Slow servers and long distances make no limit smaller. Only a queue does.
  * N2. A limit grows only to GROWTH times what has arrived at once. Small requests prove nothing.
+ *     A request that a server refuses for its bucket counts as arrived. It is repeated for
+ *     minutes, and takes seconds each time. Other files would else wait behind it.
  * N3. Passes get inside in the order in which they came, but for N4.
  * N4. A group that has owed an answer for much longer than its bytes need is *stalled*. It has the
  *     limit for itself, and holds up no other group.
@@ -167,12 +169,13 @@ static void resize(struct throttle *throttle, uint64_t bytes)
     throttle->limit_bytes = bytes < least ? least : MIN(bytes, (uint64_t)MAX_BYTES);
 }
 
-static void learn(struct throttle *throttle, const struct throttle_pass *pass, uint64_t fixed_ns)
+static void learn(struct throttle *throttle, const struct throttle_pass *pass,
+                  const struct rpc_call *call)
 {
     const uint64_t took_ns = env_now_ns() - pass->since_ns;
     const uint64_t queue_ns =
-        took_ns - MIN(PLANT(NET_THROTTLE_BLIND) ? 0 : fixed_ns, took_ns); /* N1 */
-    throttle->arrived_bytes += pass->carried;
+        took_ns - MIN(PLANT(NET_THROTTLE_BLIND) ? 0 : call->fixed_ns, took_ns); /* N1 */
+    throttle->arrived_bytes += call->status == -ERR_NO_BUCKET ? pass->bytes : pass->carried;
     const uint64_t arrived =
         MIN(throttle->arrived_bytes - pass->arrived_bytes, (uint64_t)MAX_BYTES);
     const uint64_t fitting =
@@ -186,7 +189,7 @@ static void give_back(struct throttle *throttle, const struct throttle_pass *pas
                       const struct rpc_call *call)
 {
     struct throttle_share *share = pass->share;
-    const bool is_done = call->reply && call->status >= 0;
+    const bool is_done = call->reply && (call->status >= 0 || call->status == -ERR_NO_BUCKET);
     throttle->used_bytes -= pass->bytes;
     share->bytes -= pass->bytes;
     if (share->bytes == 0)
@@ -197,7 +200,7 @@ static void give_back(struct throttle *throttle, const struct throttle_pass *pas
         throttle->moved_ns = env_now_ns();
     }
     if (is_done)
-        learn(throttle, pass, call->fixed_ns);
+        learn(throttle, pass, call);
     else if (call->queued)
         resize(throttle, 0);
     else if (!call->reply && call->status == -ERR_TIMED_OUT)
