@@ -32,6 +32,8 @@
  *     files that have no runs are written through.
  * B8. All runs together are about a second of the link's bytes, or LEAST_BYTES. Recalls and fsyncs
  *     wait for them. Only the time since servers last got bytes of the file counts as silence.
+ *     Its bytes may wait behind those of other files. So while these arrive, a wait ends only when
+ *     bytes of the file are given up. That takes io_timeout at most if their group is silent.
  *
  * Failures. The client is silent for so long that servers fence it: others may have written to the
  * file before it hears of that. Then ship.c gets the lease again and looks: if nobody has, the
@@ -369,14 +371,23 @@ void behind_hurry(struct client_inode *inode)
     waitq_wake_all(&inode->behind.kick);
 }
 
+/* B8. end_ns, put off by the time since since_ns in which bytes of any file have arrived. */
+static uint64_t behind_others_ns(const struct client *client, uint64_t since_ns, uint64_t end_ns)
+{
+    return end_ns ? end_ns + MAX(client->writing.moved_ns, since_ns) - since_ns : 0;
+}
+
 /* Wait until *count or behind.settled has reached the number of writes that were taken so far. */
 static may_yield int await_count(struct client_inode *inode, const uint64_t *count)
 {
     struct client_behind *behind = &inode->behind;
     uint64_t taken = behind->taken;
     uint64_t moved_ns = env_now_ns(), end_ns = client_deadline_ns(inode->client, moved_ns);
+    const uint32_t errors = behind->errors;
     while (MAX(behind->settled, *count) < taken) {
-        if (client_patience_over(end_ns))
+        const bool is_lost = behind->errors != errors;
+        if (client_patience_over(is_lost ? end_ns
+                                         : behind_others_ns(inode->client, moved_ns, end_ns)))
             return -EIO;
         behind_hurry(inode);
         const uint64_t now_ns = env_now_ns();

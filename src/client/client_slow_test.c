@@ -124,6 +124,31 @@ static void a_recall_finds_little_kept_back(void **state)
     fake_play(2, recall_body);
 }
 
+/* Writes of more than a run are not kept back. */
+static int sync_behind_others(void *context, uint32_t index)
+{
+    if (index > 0)
+        return write_at(test.files[1 + index % (FILES - 1)], 0, bytes, MIB + DATA_BLOCK_BYTES);
+    fiber_sleep(NS_PER_S);
+    const uint64_t began_ns = env_now_ns();
+    CHECK(write_at(test.files[0], 0, bytes, MIB / 8) == 0 && client_fsync(test.files[0]) == 0);
+    CHECK(env_now_ns() > began_ns + TIMEOUT_NS);
+    return 0;
+}
+
+static void sync_body(void)
+{
+    start(SLOW, NS_PER_MS, TIMEOUT_NS);
+    for (uint32_t i = 0; i < FILES; i++)
+        CHECK(write_at(test.files[i], 0, bytes, MIB / 8) == 0 && client_fsync(test.files[i]) == 0);
+    (void)run_programs(sync_behind_others, 20);
+}
+
+static void an_fsync_waits_in_line(void **state)
+{
+    fake_play(13, sync_body);
+}
+
 /* The last of them waits for several times io_timeout. */
 static void readers_body(void)
 {
@@ -241,6 +266,41 @@ static void a_silent_group_holds_nobody_up(void **state)
     fake_play(8, silent_body);
 }
 
+/* A second batch waits for the silent group, too, while another file is written all the time. */
+static int sync_beside_silence(void *context, uint32_t index)
+{
+    uint32_t number = 0;
+    while (is_on_second_server(number) != (index == 0))
+        number++;
+    struct client_file *file = test.files[number];
+    if (index > 0) {
+        while (!test.over)
+            CHECK(write_at(file, 0, bytes, MIB / 8) == 0 && client_fsync(file) == 0);
+        return 0;
+    }
+    const uint64_t began_ns = env_now_ns();
+    for (uint32_t i = 0; i < 2; i++) {
+        CHECK(write_at(file, i * MIB, bytes, MIB / 8) == 0);
+        fiber_sleep(2 * BEHIND_SHIP_NS);
+    }
+    CHECK(client_fsync(file) == -EIO && env_now_ns() < began_ns + TIMEOUT_NS + NS_PER_S);
+    test.over = true;
+    return 0;
+}
+
+static void silent_sync_body(void)
+{
+    start(FAST, NS_PER_MS, TIMEOUT_NS);
+    (void)run_programs(write_file, FILES);
+    sim_pause(fake.server[1], true);
+    (void)run_programs(sync_beside_silence, 2);
+}
+
+static void other_bytes_excuse_no_silence(void **state)
+{
+    fake_play(14, silent_sync_body);
+}
+
 static int read_in_vain(void *context, uint32_t index)
 {
     (void)read_mib(context, index);
@@ -330,12 +390,14 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(writers_leave_room),
         cmocka_unit_test(a_recall_finds_little_kept_back),
+        cmocka_unit_test(an_fsync_waits_in_line),
         cmocka_unit_test(readers_wait_in_line),
         cmocka_unit_test(a_link_becomes_slow),
         cmocka_unit_test(servers_are_far),
         cmocka_unit_test(servers_are_slow),
         cmocka_unit_test(a_link_becomes_fast),
         cmocka_unit_test(a_silent_group_holds_nobody_up),
+        cmocka_unit_test(other_bytes_excuse_no_silence),
         cmocka_unit_test(the_line_ends_without_servers),
         cmocka_unit_test(a_late_server_is_no_excuse),
         cmocka_unit_test(a_hopeless_link_ends_calls),
