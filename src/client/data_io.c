@@ -85,7 +85,7 @@ int client_read_piece(struct client_inode *inode, const struct split_piece *piec
             .index = piece->index,
             .body = &req,
             .room = {place, piece->bytes},
-            .pass = {&client->reading, piece->bytes},
+            .pass = {.throttle = &client->reading, .bytes = piece->bytes},
         };
         result = client_call(client, &call);
         if (result >= 0)
@@ -206,7 +206,9 @@ static may_yield int change_piece(struct client_inode *inode, enum rpc_type type
         .body = req,
         .tail = {tail},
         .payload = payload,
-        .pass = {payload.bytes ? &client->writing : NULL, payload.bytes, payload.bytes},
+        .pass = {.throttle = payload.bytes ? &client->writing : NULL,
+                 .bytes = payload.bytes,
+                 .carried = payload.bytes},
         .retry_flags = &req->flags,
         .retry_flag = OBJ_RETRY,
         .deadline_ns = client_deadline_ns(client, env_now_ns()),
