@@ -259,12 +259,11 @@ static may_yield int call(struct client *client, struct map_ask *ask, enum call_
     if (!ask->deadline_ns)
         ask->deadline_ns = client_deadline_ns(client, env_now_ns());
     ask->dropped = patience && kind != CALL_UNDROPPED ? &patience->dropped : NULL;
+    ask->outer_ns = patience && patience->until_ns != 0 ? &patience->until_ns : NULL;
     const uint64_t replies = client->replies, began_ns = env_now_ns();
     client->asking++;
     int result = ask_patiently(client, ask);
     client->asking--;
-    if (ask->pass.throttle)
-        client_patience_extend(0, &ask->deadline_ns); /* A6 in map/ask.c may have put it off */
     client->stats.calls += ask->attempts;
     client->stats.repeats += MAX(ask->attempts, 1u) - 1;
     if (ask->rpc.reply) {

@@ -164,6 +164,43 @@ static void readers_wait_in_line(void **state)
     fake_play(3, readers_body);
 }
 
+static void crowd_fiber(void *arg)
+{
+    (void)run_programs(read_mib, FILES * FILE_MIBS);
+}
+
+static void patient_fiber(void *patience)
+{
+    struct client_work work;
+    client_work_begin(&work, test.client, NULL);
+    client_patience_use(patience);
+    CHECK(read_mib(NULL, 0) == 0);
+    client_work_end(&work);
+    test.over = true;
+}
+
+/* An adapter notes that deadline for its next process (front/fuse/silence.c). */
+static void patience_body(void)
+{
+    struct client_patience patience;
+    start(FAST, NS_PER_MS, TIMEOUT_NS);
+    (void)run_programs(write_file, FILES);
+    set_link(SLOW, NS_PER_MS);
+    fiber_spawn("crowd", crowd_fiber, NULL);
+    fiber_sleep(SOON_NS);
+    client_patience_init(&patience);
+    const uint64_t first_ns = patience.until_ns = env_now_ns() + TIMEOUT_NS;
+    fiber_spawn("patient", patient_fiber, &patience);
+    for (; !test.over; fiber_sleep(SOON_NS))
+        CHECK(env_now_ns() < patience.until_ns);
+    CHECK(env_now_ns() > first_ns);
+}
+
+static void patience_grows_in_line(void **state)
+{
+    fake_play(3, patience_body);
+}
+
 /* Both throttles are wide open, so attempts time out in the queue. */
 static void sudden_body(void)
 {
@@ -392,6 +429,7 @@ int main(void)
         cmocka_unit_test(a_recall_finds_little_kept_back),
         cmocka_unit_test(an_fsync_waits_in_line),
         cmocka_unit_test(readers_wait_in_line),
+        cmocka_unit_test(patience_grows_in_line),
         cmocka_unit_test(a_link_becomes_slow),
         cmocka_unit_test(servers_are_far),
         cmocka_unit_test(servers_are_slow),

@@ -286,13 +286,21 @@ static may_yield void pause_before_retry(struct map_client *map, const struct pl
         fiber_sleep_until(until_ns); /* all seeds have refused us, so it has not waited */
 }
 
+/* A6 */
+static void put_off(struct map_ask *ask, uint64_t by_ns)
+{
+    ask->deadline_ns += by_ns;
+    if (ask->outer_ns)
+        *ask->outer_ns = MAX(*ask->outer_ns, ask->deadline_ns);
+}
+
 /* A6. False: the deadline has passed. */
 static may_yield bool await_throttle(struct map_ask *ask)
 {
     const uint64_t excused_ns = throttle_wait(&ask->pass, ask->deadline_ns);
     if (ask->deadline_ns == 0)
         return true;
-    ask->deadline_ns += excused_ns;
+    put_off(ask, excused_ns);
     ask->last_error = -ERR_TIMED_OUT;
     return env_now_ns() < ask->deadline_ns;
 }
@@ -302,7 +310,7 @@ static void excuse_attempt(struct map_ask *ask, uint64_t began_ns)
 {
     ask->rpc.queued &= env_now_ns() < began_ns + DRAIN_NS; /* the throttle excuses others by it */
     if (ask->pass.throttle && ask->rpc.queued && ask->deadline_ns)
-        ask->deadline_ns += env_now_ns() - ask->pass.since_ns;
+        put_off(ask, env_now_ns() - ask->pass.since_ns);
 }
 
 static may_yield int ask_until_final(struct map_asker *asker, struct map_ask *ask)

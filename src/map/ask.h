@@ -38,6 +38,7 @@ struct map_ask {
     struct fabric_room room;
     struct throttle_pass pass; /* of a request for bytes of a file; inside until map_ask_fini */
     uint64_t deadline_ns; /* 0: none. It is put off while a slow link carries other bytes (A6) */
+    uint64_t *outer_ns;   /* NULL, or the caller's own deadline, which is put off with it */
     int final; /* an error that ends the request though its class is not NEVER; 0: none */
     /* The map version by which something was asked for that the request leans on (0: nothing). If
      * we were fenced since, the request ends with -ERR_REVOKED (F5 in fence.c). */

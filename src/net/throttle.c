@@ -199,6 +199,8 @@ static void give_back(struct throttle *throttle, const struct throttle_pass *pas
         share->stalled = false;
         throttle->moved_ns = env_now_ns();
     }
+    if (share->bytes == 0 && !is_stalled(throttle, share))
+        share->since_ns = 0; /* it has refused the request, or nobody wants the answer */
     if (is_done)
         learn(throttle, pass, call);
     else if (call->queued)
