@@ -3,6 +3,7 @@
 No call fails, a mount beside the server sees what was written, and nothing crosses the link twice."""
 import concurrent.futures
 import os
+import signal
 import tempfile
 import time
 
@@ -68,10 +69,11 @@ def test():
         try:
             network.inside(names[SERVER], CLAUDEFS, "init", "--dir", folder, "--size", "4G", "--listen", server)
             network.inside(names[SERVER], CLAUDEFS, "mount", server, near)
-            network.inside(names[FAR], CLAUDEFS, "mount", server, far, "-o", f"io_timeout={TIMEOUT}s")
+            network.inside(names[FAR], CLAUDEFS, "mount", server, far, "-o", f"io_timeout={TIMEOUT}s", "--pid-file", f"{folder}/far.pid")
             use(names[FAR], near, far)
         finally:
-            run(CLAUDEFS, "umount", "--force", far, ok=None)
+            run("umount", "-l", far, ok=None)
+            cluster.Cluster.end(f"{folder}/far.pid", signal.SIGQUIT)  # after a failure, its keeper would stay
             os.rmdir(far)
             cluster.remove_servers(base, [folder], near)
 
