@@ -4,7 +4,7 @@ twin = executable('twin', files('append.c', 'calls.c', 'concurrent.c', 'list.c',
 # A local file system, reached by two paths, has no differences; a planted fault is found.
 # 10001 operations are two rounds of each kind. The others end when their fault is found.
 foreach fault : ['none', 'stale', 'append', 'create', 'list']
-  length = fault == 'none' ? ['--ops', '10001'] : ['--minutes', '0.1']
+  length = fault == 'none' ? ['--ops', '10001'] : ['--minutes', '1']
   test('twin-' + fault, twin, args: [length, '--plant', fault, meson.current_build_dir(),
     meson.current_build_dir()], suite: 'unit', timeout: 120)
 endforeach

@@ -14,5 +14,6 @@ foreach name, file : {'front-fuse': 'fuse_test.c', 'front-fuse-caller': 'caller_
     'front-fuse-seek': 'seek_test.c', 'front-fuse-links': 'links_test.c'}
   test(name, executable(name.underscorify() + '_test', files(file), include_directories: inc,
     link_with: [fake_server, front_fuse_lib, client_lib, net_lib, map_lib, env_lib, format_lib, base_lib],
-    dependencies: [scenes, cmocka]), suite: 'unit')
+    dependencies: [scenes, cmocka]), suite: 'unit',
+    timeout: name.startswith('front-keep') ? 90 : 30) # with sanitizers, these have taken a minute
 endforeach
