@@ -12,6 +12,7 @@ struct client_data;
 struct client_inode;
 struct rpc_call;
 
+/* Give the throttles for reads and writes their first limits. */
 void client_throttles_init(struct client *client);
 /* change: the change number that the known size belongs to; 0: read in any case. -ERR_TRUNCATED:
  * the object was cut since. place: NULL, or as for client_read_to. */

@@ -15,7 +15,8 @@
  *     outside --throttle_enter--> waiting --there is room--> inside --throttle_leave--> outside
  *
  * Invariants.
- * N1. Slow servers and long distances make no limit smaller. Only a queue does.
+ * N1. A slow server or a long distance makes no limit smaller. A queue does. A timeout sets the
+ *     limit back to the first one at most. Reads from the hosts of packed data count as a queue.
  * N2. A limit grows only to GROWTH times what has arrived at once. Small requests prove nothing.
  *     A request that a server refuses for its bucket counts as arrived. It is repeated for
  *     minutes, and takes seconds each time. Other files would else wait behind it.
@@ -27,7 +28,7 @@
  *
  * Limits. There is one limit for all servers, because the client's own link is the usual limit.
  * One server behind a slow link makes it smaller for all. If a fast link becomes slow at once, what
- * is under way has to drain first (jam.c).
+ * is under way has to drain first (jam.c). All users of a mount wait in the same line.
  *
  * Not here. Requests about metadata: a server may hold one until a recall has made us send data. */
 #include "net/throttle.h"

@@ -27,14 +27,14 @@ enum throttle_state { THROTTLE_OUTSIDE, THROTTLE_WAITING, THROTTLE_INSIDE };
 struct throttle_pass {
     struct throttle *throttle; /* NULL: the request needs none */
     uint32_t bytes;            /* of a file, in the request or in its answer, at most */
-    uint32_t carried; /* the same as it has turned out; it may be set until throttle_leave */
+    uint32_t carried;          /* how many did cross the link; set it before throttle_leave */
     enum throttle_state state;
     struct throttle_share *share;
     struct list link;
     struct waitq wait;
-    uint64_t excused_ns;    /* until when its waiting is */
-    uint64_t since_ns;      /* inside, */
-    uint64_t arrived_bytes; /* and the throttle's count then */
+    uint64_t excused_ns;    /* its waiting is excused until then (N5) */
+    uint64_t since_ns;      /* when it got inside */
+    uint64_t arrived_bytes; /* throttle.arrived_bytes at that time */
 };
 
 /* Its limit is first_bytes until answers tell more. */
