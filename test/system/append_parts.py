@@ -15,25 +15,14 @@ import threading
 import time
 
 import cluster
+from appending import buffer_of, open_log, stalled
 from cluster import Cluster, check, note, put, read, run, wait_for
 from forks import await_sleep, end, start, state, stopped
 
-STALL_S = 0.5  # a busy machine may hide the fault, but cannot fail the test
 AIO_CALLS = {"x86_64": (206, 209, 208), "aarch64": (0, 2, 4)}[platform.machine()]  # io_setup, io_submit, io_getevents
 IOCB_CMD_PWRITEV = 8
 IN_CLOSE_NOWRITE, IN_OPEN = 0x10, 0x20
 libc = ctypes.CDLL(None)
-
-
-def open_log(path):
-    return os.open(path, os.O_WRONLY | os.O_APPEND)
-
-
-def buffer_of(letter, size):
-    """It begins at a page."""
-    buffer = mmap.mmap(-1, size)
-    buffer.write(letter * size)
-    return buffer
 
 
 def submit(fd, buffers):
@@ -119,40 +108,6 @@ def busy_appender(paths):
         end(pid, f"a stat while another mount appends {size} bytes again and again, {by_new_threads=},")
         os.close(stop)
         os.close(stops)
-
-
-def stalled(paths, slow, write, buffers, size, before=None, after=None):
-    """The last buffer of the call is a mapped file whose mount is stopped. The parts before it have been served by then.
-    before, after: what happens meanwhile, before and after the other mount has asked for the file."""
-    slow_path, slow_pid = slow
-    put(paths[0], b"")
-    (ready, is_ready), (go, goes), (done, is_done) = os.pipe(), os.pipe(), os.pipe()
-
-    def append_slowly():
-        fd, source = open_log(paths[0]), os.open(slow_path, os.O_RDONLY)
-        os.posix_fadvise(source, 0, 0, os.POSIX_FADV_DONTNEED)
-        record = [buffer_of(b"a", size) for _ in range(buffers)] + [mmap.mmap(source, 1, access=mmap.ACCESS_COPY)]
-        os.write(is_ready, b"!")
-        os.read(go, 1)
-        return os.write(fd, b"a") == 1 and write(fd, record) == buffers * size + 1
-
-    first = start(append_slowly)
-    os.read(ready, 1)
-    with stopped(slow_pid):
-        os.write(goes, b"!")
-        wait_for(lambda: os.stat(paths[0]).st_size > 1, 20, "the first part", step=0.001)
-        if before:
-            before()
-        second = start(lambda: os.write(open_log(paths[1]), b"b") + os.write(is_done, b"!"))
-        select.select([done], [], [], STALL_S)
-        if after:
-            after()
-    end(first, "the long append")
-    end(second, "the other mount's append")
-    text = read(paths[1])
-    check(text == b"a" * (buffers * size + 2) + b"b", f"{write.__name__} of {buffers} buffers: byte {text.find(b'b')} of {len(text)} is another mount's")
-    for fd in ready, is_ready, go, goes, done, is_done:
-        os.close(fd)
 
 
 def replace_daemon(old, pid, blow):
@@ -296,7 +251,7 @@ def mount_without_handles(demo, name):
     place = f"{demo.base}/{name}"
     os.mkdir(place)
     run("setpriv", "--bounding-set", "-dac_read_search", cluster.CLAUDEFS, "mount", demo.status()["nodes"][0]["addr"], place,
-        "--pid-file", f"{place}.pid", env=demo.env)
+        "--pid-file", f"{place}.pid", env=demo.env, enter=cluster.forbid_own_place)
     try:
         yield place
     finally:
@@ -306,7 +261,7 @@ def mount_without_handles(demo, name):
 @contextlib.contextmanager
 def detached_mount(demo):
     """Visits get to it only by a writer's descriptor."""
-    with demo.second_mount(name="detached") as place:
+    with demo.second_mount(name="detached", enter=cluster.forbid_own_place) as place:
         fd = os.open(place, os.O_RDONLY)
     try:
         yield f"/proc/self/fd/{fd}"
@@ -315,9 +270,9 @@ def detached_mount(demo):
 
 
 def writable_part(demo, other, slow):
-    """The root is read-only, and a bind mount of a directory is not. /proc does not show the writer."""
+    """The mount has no place of its own. The root is read-only, and a bind mount of a directory is not. /proc does not show the writer."""
     part = f"{demo.base}/part"
-    with demo.confined_mount("rw", "guarded") as (top, _):
+    with demo.confined_mount("rw", "guarded", cluster.forbid_own_place) as (top, _):
         os.mkdir(part)
         os.mkdir(f"{top}/part")
         run("mount", "--bind", f"{top}/part", part)
@@ -330,7 +285,7 @@ def writable_part(demo, other, slow):
 
 def idle_part(demo, other, slow):
     """P4 in visitor.c. The root is read-only. A container ends while a visit waits for an append in another one."""
-    with demo.second_mount(name="host") as top, contextlib.ExitStack() as stack:
+    with demo.second_mount(name="host", enter=cluster.forbid_own_place) as top, contextlib.ExitStack() as stack:
         idle, used = parts = [f"{demo.base}/{name}" for name in ("idle", "used")]
         os.mkdir(f"{top}/shared")
         for part in parts:

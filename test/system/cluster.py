@@ -190,6 +190,12 @@ def forbid_statmount():
     check(forbid_calls(statmount, listmount, errno.ENOSYS), "a seccomp filter")
 
 
+def forbid_own_place():
+    """A mount then has to make its visits by the places of users (front/fuse/place.c)."""
+    open_tree, fsopen = 428, 430
+    check(forbid_calls(open_tree, fsopen, errno.ENOSYS), "a seccomp filter")
+
+
 def own_mount_table():
     """From now on, this process and its children see no mounts of other tests, and these see none of ours."""
     clone_newns, mnt_detach = 0x20000, 2
@@ -321,16 +327,16 @@ class Cluster:
             subprocess.run(["umount", "-l", mnt], stderr=subprocess.DEVNULL, check=False)
 
     @contextlib.contextmanager
-    def confined_mount(self, options, name):
+    def confined_mount(self, options, name, before=lambda: None):
         """A second mount with a pid namespace of its own, which keeps our /proc. Gives its directory, and a function
-        after which the calling process goes on as its own child in that namespace."""
+        after which the calling process goes on as its own child in that namespace. before: the mount's process calls that first."""
         def enter():
             space = os.open(f"/proc/{holder.pid}/ns/pid_for_children", os.O_RDONLY)
             check(ctypes.CDLL(None).setns(space, 0) == 0, "setns")
             go_on_as_child()
         with subprocess.Popen(["unshare", "--pid", "--fork", "cat"], stdin=subprocess.PIPE) as holder:
             wait_for(lambda: read_text(f"/proc/{holder.pid}/task/{holder.pid}/children"), 10, "a namespace")
-            with self.second_mount(options, name=name, enter=enter) as mnt:
+            with self.second_mount(options, name=name, enter=lambda: (before(), enter())) as mnt:
                 os.unlink(f"{self.base}/{name}.pid")  # that number is another process's here
                 yield mnt, enter
 

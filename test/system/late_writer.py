@@ -167,7 +167,7 @@ def other_askers(paths):
 
 
 def link_after_cut(paths):
-    """link has the lock of the root. Visits come without it: by a handle, or since Linux has the name of an earlier one."""
+    """link has the lock of the root. Visits come without it: by a handle, or since Linux has the lobby."""
     here, there = (os.open(path, os.O_RDWR | os.O_CREAT | os.O_TRUNC) for path in paths)
     os.pwrite(there, b"b" * 100, 0)
     check(os.fstat(here).st_size == 100, "the size that a visit guards")
@@ -180,7 +180,7 @@ def link_after_cut(paths):
 
 
 def link_after_chmod(paths):
-    """No earlier visit has left a name. So only a handle gets past the lock of the root."""
+    """This is the first visit of the file. It gets past the lock of the root, too."""
     here = os.open(paths[0], os.O_RDWR | os.O_CREAT)
     os.pwrite(here, b"a", 0)
     os.chown(paths[1], 1, 1)
@@ -191,19 +191,20 @@ def link_after_chmod(paths):
 
 
 def by_name(demo, there):
-    """A mount that may not open handles."""
+    """A mount that may not open handles, and has no place of its own."""
     place = f"{demo.base}/plain"
     os.mkdir(place)
     run("setpriv", "--bounding-set", "-dac_read_search", cluster.CLAUDEFS, "mount", demo.status()["nodes"][0]["addr"], place,
-        env=demo.env)
+        env=demo.env, enter=cluster.forbid_own_place)
     try:
         link_after_cut([f"{place}/tail-named", f"{there}-named"])
+        link_after_chmod([f"{place}/tail-lobby", f"{there}-lobby"])
     finally:
         run("umount", "-l", place)
 
 
 def elsewhere(demo, core, there):
-    """Visits find a mount that is covered at its own place."""
+    """Visits find a mount that is covered at its first place."""
     with tempfile.TemporaryDirectory(prefix="claudefs moved ") as place:
         run("mount", "--bind", demo.mnt, place)
         run("mount", "--make-private", place)

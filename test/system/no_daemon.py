@@ -19,7 +19,7 @@ import time
 import cluster
 import forks
 from cluster import CLAUDEFS, Cluster, check, note, run, start_ticks, wait_for
-from own_mounts import NOBODY, home_of_nobody, mounts, uring_offered
+from own_mounts import NOBODY, home_of_user, mounts, uring_offered
 
 IO_TIMEOUT = 3
 SLACK = 1.5  # of a busy machine
@@ -589,16 +589,6 @@ def forced(demo):
                 check(umount.wait(END) == 0, "claudefs umount --force")
             finally:
                 umount.kill()
-
-
-def home_of_user(demo):
-    """Root may enter his mounts. None: he cannot mount."""
-    if not os.path.exists("/etc/fuse.conf"):
-        return None
-    with open(f"{demo.scratch}/fuse.conf", "w") as settings:
-        settings.write("user_allow_other\n")
-    run("mount", "--bind", settings.name, "/etc/fuse.conf")
-    return home_of_nobody(demo)
 
 
 def test():

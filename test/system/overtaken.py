@@ -95,7 +95,7 @@ def overtake_direct(paths, flags):
 
 
 def root_is_locked(paths):
-    """Linux has the name of an earlier visit. So a cut is brought while another program has the lock of the root (V5 in
+    """A cut is brought while another program has the lock of the root (V5 in
     front/fuse/visit.c). That program is an unlink, and waits for a write whose bytes do not come."""
     here, there = (os.open(path, os.O_RDWR | os.O_CREAT | os.O_TRUNC) for path in paths)
     os.pwrite(there, b"b" * 100, 0)

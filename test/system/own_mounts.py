@@ -65,6 +65,16 @@ def home_of_nobody(demo):
     return home
 
 
+def home_of_user(demo):
+    """Root may enter his mounts. None: he cannot mount."""
+    if not os.path.exists("/etc/fuse.conf"):
+        return None
+    with open(f"{demo.scratch}/fuse.conf", "w") as settings:
+        settings.write("user_allow_other\n")
+    run("mount", "--bind", settings.name, "/etc/fuse.conf")
+    return home_of_nobody(demo)
+
+
 @contextlib.contextmanager
 def uring_offered():
     """True if the kernel offers it to new mounts, until the block ends."""

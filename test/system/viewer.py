@@ -201,7 +201,7 @@ def test():
         for number, case in enumerate(itertools.product((200, 300), (False, True), (False, True))):
             writeback_in_truncation(demo, f"{demo.mnt}/during{number}", f"{other}/during{number}", *case)
         next_daemon_truncates(demo.mount_pid(), f"{demo.mnt}/next", f"{other}/next")
-        with demo.second_mount(name="detached") as place:  # visits get to it only by a writer's descriptor
+        with demo.second_mount(name="detached", enter=cluster.forbid_own_place) as place:  # visits get to it only by a writer's descriptor
             top = os.open(place, os.O_RDONLY)
         next_daemon_truncates(cluster.child(demo.keeper_pid("detached")), f"/proc/self/fd/{top}/far", f"{other}/far")
         os.close(top)

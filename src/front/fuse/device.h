@@ -18,12 +18,14 @@ enum { FUSE_STORE_BYTES = 4096 }; /* of a file, in one notification */
 struct fuse_errand {
     uint64_t node;         /* of the inode */
     uint64_t handle;       /* a node that does not exist: its "." leads there */
-    const char *name;      /* so does this name in the root of the mount; NULL: no name does */
+    const char *lobby;     /* the name of a directory in the root */
+    const char *name;      /* this name in it leads to the inode, too; NULL: no name does */
     const char *attribute; /* to be removed; NULL: a lookup is all */
     uint64_t shown_ino;    /* the file's number, as programs see it */
     uint32_t writer;       /* a thread that may have the file open for writing; 0: none */
     bool peeks;            /* at the size that the kernel has, without a question to us */
     bool sets;             /* FUSE_VISIT_TIME_S as the time of access */
+    bool only_enters;      /* the lobby */
 };
 
 /* The kernel has taken the size of a store, and waits for the page. */
@@ -46,6 +48,9 @@ may_yield int64_t fuse_notifier_write(struct fuse_notifier *notifier, const stru
 /* struct fuse_device.store. */
 may_yield int64_t fuse_notifier_store(struct fuse_notifier *notifier, const struct iovec *parts,
                                       int count, fuse_sized_fn sized, void *context);
+/* Have it make its own place of the mount (place.c). Call it once, when device_number is known.
+ * False: it has none. */
+may_yield bool fuse_notifier_place(struct fuse_notifier *notifier);
 /* struct fuse_device.visit. */
 may_yield int64_t fuse_notifier_visit(struct fuse_notifier *notifier,
                                       const struct fuse_errand *errand);

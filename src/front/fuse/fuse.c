@@ -66,6 +66,7 @@
 #include "front/fuse/releases.h"
 #include "front/fuse/share.h"
 #include "front/fuse/silence.h"
+#include "front/fuse/visit.h"
 
 #define END_WAIT_NS       (2 * NS_PER_S)
 #define FULL_POLL_NS      (250 * NS_PER_MS)
@@ -696,7 +697,7 @@ static may_yield void front_drain(struct fuse_front *front)
         client_leave(front->client);
 }
 
-static may_yield void front_start(struct fuse_front *front)
+static may_yield void front_start(struct fuse_front *front, bool resumes)
 {
     const struct fuse_options *options = &front->options;
     while (!front->started && !front->ended && front->result == 0)
@@ -709,6 +710,7 @@ static may_yield void front_start(struct fuse_front *front)
     if (front->result < 0)
         return;
     front->notifier.device_number = fuse_keep_device(options->keep);
+    fuse_visit_start(front, resumes);
     int result = fuse_readahead_set(front->notifier.device_number);
     if (result < 0)
         log_debug("fuse-readahead", "error=%s effect=\"the kernel's default\"", error_name(result));
@@ -757,7 +759,7 @@ int fuse_front_run(struct client *client, const struct fuse_options *options)
         front_resume(front);
     else
         channel_add(front, fd);
-    front_start(front);
+    front_start(front, resumes);
     while (!front->ended && !front->leaves && front->result == 0) { /* until the unmount */
         fuse_keep_age(options->keep);                               /* also without requests */
         (void)waitq_wait(&front->idle, options->keep->aged_ns + KEEP_UNUSED_NS);

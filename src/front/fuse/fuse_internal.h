@@ -135,7 +135,8 @@ struct fuse_front {
     struct fuse_through through;
     struct htable acl_watches; /* acls.c */
     struct list visits;        /* visit.c, */
-    uint64_t secret[2];        /* and what their names have in them */
+    uint64_t lobby;            /* its node; 0: there has been no visit */
+    char lobby_name[48];       /* a secret */
     uint32_t readers;
     uint32_t serving; /* fibers of requests */
     uint32_t bulk_count;
@@ -279,7 +280,7 @@ void fuse_each_place(uint32_t device, enum fuse_places places,
                      bool (*fn)(void *context, const char *place), void *context);
 /* Let the kernel read ahead as much as one request carries. 0 or -errno (not root). */
 must_check int fuse_readahead_set(uint32_t device);
-/* The next message of one byte on a socket, and the device's descriptor that came with it, or -EIO:
+/* The next message of one byte on a socket, and the descriptor that came with it, or -EIO:
  * none came, or there is no message (*ret_kind is untouched then). flags: of recvmsg(2). */
 must_check int fuse_receive_fd(int socket, int flags, char *ret_kind);
 /* Send a message of one byte, and a descriptor. 0 or -errno. */

@@ -1,6 +1,6 @@
 front_fuse_lib = static_library('front_fuse', files(
   'acls.c', 'again.c', 'append.c', 'aside.c', 'changed.c', 'deputy.c', 'ending.c', 'feature.c', 'fuse.c', 'handle.c', 'idmap.c', 'inodes.c', 'keep.c', 'keep_fd.c', 'keep_resume.c', 'label.c', 'latch.c', 'links.c', 'metrics.c', 'mount.c', 'moved.c', 'names.c', 'notifier.c', 'notify.c',
-  'op_attr.c', 'op_dir.c', 'op_file.c', 'op_ioctl.c', 'op_lock.c', 'op_name.c', 'op_open.c', 'owner.c', 'patience.c', 'pins.c', 'queues.c', 'releases.c', 'request.c', 'rights.c',
+  'op_attr.c', 'op_dir.c', 'op_file.c', 'op_ioctl.c', 'op_lock.c', 'op_name.c', 'op_open.c', 'owner.c', 'patience.c', 'pins.c', 'place.c', 'queues.c', 'releases.c', 'request.c', 'rights.c',
   'share.c', 'share_ring.c', 'share_window.c', 'short_read.c', 'silence.c', 'sizes.c', 'sure.c', 'tail.c', 'through.c', 'valid.c', 'visit.c', 'visitor.c',
 ), include_directories: inc)
 

@@ -90,7 +90,7 @@ int fuse_receive_fd(int socket, int flags, char *ret_kind)
         return -EIO;
     int fd;
     memcpy(&fd, CMSG_DATA(head), sizeof fd);
-    if (fcntl(fd, F_SETFL, O_NONBLOCK) < 0) {
+    if (fcntl(fd, F_SETFL, O_NONBLOCK) < 0 && errno != EBADF) { /* as with O_PATH */
         int error = -errno;
         close(fd);
         return error;

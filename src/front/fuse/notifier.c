@@ -8,7 +8,8 @@
  * Way. The daemon starts a *notifier* and sends it these messages. The notifier writes them to the
  * device, each by a thread of the kernel, and says how that ended. If the daemon dies, the notifier
  * ends when the next daemon has answered what the kernel waits for. The notifier also makes the
- * system calls of visits (visitor.c), which wait for the daemon in the same way.
+ * system calls of visits (visitor.c), which wait for the daemon in the same way. It keeps a place
+ * of the mount for them (place.c).
  *
  * A store sets the file's size first, and then waits for its page. The daemon has to know when the
  * size is there (sizes.c). So a thread of our own writes a store, and we say when it is asleep.
@@ -36,6 +37,7 @@
 #include "env/blocking.h"
 #include "env/linux.h"
 #include "front/fuse/aside.h"
+#include "front/fuse/place.h"
 #include "front/fuse/visitor.h"
 
 enum {
@@ -49,12 +51,14 @@ enum deed {
     WRITES, /* data, to the device */
     STORES, /* the same; an answer with EINPROGRESS may come before the last one */
     VISITS, /* data has a struct errand */
+    PLACES, /* once; the answer comes when the place is made */
     DEEDS
 };
 
 /* The texts travel beside the errand. An empty one stands for NULL. */
 struct errand {
     struct fuse_errand errand;
+    char lobby[NAME_MAX + 1];
     char name[NAME_MAX + 1];
     char attribute[NAME_MAX + 1];
 };
@@ -74,7 +78,7 @@ struct message {
 struct job {
     int socket;
     int device;
-    const char *mountpoint;
+    struct fuse_place place;
     struct blocking *threads[DEEDS]; /* NULL: none was needed yet */
     uint32_t thread;                 /* that writes the store; it sets that itself */
     bool done;
@@ -90,10 +94,11 @@ static int64_t do_visit(void *arg)
      * processes are all dead would live on, and who has the lock would wait for it for ever. */
     (void)close_range((unsigned)job->device, (unsigned)job->device, CLOSE_RANGE_UNSHARE);
     memcpy(&sent, job->message.data, sizeof sent);
+    sent.errand.lobby = sent.lobby;
     sent.errand.name = *sent.name ? sent.name : NULL;
     sent.errand.attribute = *sent.attribute ? sent.attribute : NULL;
     /* -1 would mean an error */
-    return fuse_visitor_run(&sent.errand, job->mountpoint, job->message.device_number) + 1;
+    return fuse_visitor_run(&sent.errand, &job->place, job->message.device_number) + 1;
 }
 
 static may_yield void send_result(const struct job *job, int64_t result)
@@ -151,6 +156,28 @@ static may_yield int64_t watch_store(struct job *job)
     return job->message.result;
 }
 
+static int64_t do_make_place(void *arg)
+{
+    const struct job *job = arg;
+    return fuse_place_make(&job->place, job->message.device_number);
+}
+
+static int64_t do_keep_place(void *arg)
+{
+    const struct job *job = arg;
+    fuse_place_keep(&job->place, job->message.device_number);
+    return 0;
+}
+
+static may_yield void tend_place(struct job *job)
+{
+    struct blocking *thread = job->threads[PLACES];
+    const bool is_made = thread && blocking_call(thread, do_make_place, job) > 0;
+    send_result(job, is_made);
+    if (is_made)
+        (void)blocking_call(thread, do_keep_place, job);
+}
+
 static may_yield void job_fiber(void *arg)
 {
     struct job *job = arg;
@@ -159,6 +186,8 @@ static may_yield void job_fiber(void *arg)
     const enum deed deed = job->message.deed;
     if (deed == VISITS)
         send_result(job, job->threads[deed] ? blocking_call(job->threads[deed], do_visit, job) : 0);
+    else if (deed == PLACES)
+        tend_place(job);
     else if (job->threads[deed])
         send_result(job, watch_store(job));
     else
@@ -186,13 +215,14 @@ static may_yield void notifier_fiber(void *arg)
 {
     char kind;
     struct reactor *reactor;
-    struct job origin = {.socket = STDERR_FILENO + 1, .mountpoint = mountpoint};
+    struct job origin = {.socket = STDERR_FILENO + 1};
     (void)signal(SIGHUP, SIG_IGN); /* the daemon sends all that it has then, and needs us */
     if (socket != origin.socket)
         dup2(socket, origin.socket);
     closefrom(origin.socket + 1); /* others wait for their end */
     origin.device = fuse_receive_fd(origin.socket, 0, &kind);
     if (origin.device < 0 || fcntl(origin.socket, F_SETFL, O_NONBLOCK) < 0 ||
+        fuse_place_init(&origin.place, mountpoint, origin.device) < 0 ||
         linux_reactor_new(&reactor) < 0)
         _exit(1);
     reactor_spawn(reactor, "fuse-notifier", notifier_fiber, &origin);
@@ -320,9 +350,15 @@ int64_t fuse_notifier_store(struct fuse_notifier *notifier, const struct iovec *
     return ask(notifier, STORES, parts, count, (struct notice){.sized = sized, .context = context});
 }
 
+bool fuse_notifier_place(struct fuse_notifier *notifier)
+{
+    return ask(notifier, PLACES, NULL, 0, (struct notice){0}) > 0;
+}
+
 int64_t fuse_notifier_visit(struct fuse_notifier *notifier, const struct fuse_errand *errand)
 {
     struct errand sent = {.errand = *errand};
+    snprintf(sent.lobby, sizeof sent.lobby, "%s", errand->lobby);
     snprintf(sent.name, sizeof sent.name, "%s", errand->name ? errand->name : "");
     snprintf(sent.attribute, sizeof sent.attribute, "%s",
              errand->attribute ? errand->attribute : "");

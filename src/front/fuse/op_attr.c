@@ -73,8 +73,8 @@ static may_yield void tell_attr(struct fuse_request *request, bool by_file,
 }
 
 /* T1 and T6 in tail.c. Who had the lock before may have changed the file, and others may cut it
- * again during a visit. 1: give the lock back, and begin anew. If the kernel has lost the name of
- * V5 in visit.c, the visit may wait for an unlink in the root, and that for our lock.
+ * again during a visit. 1: give the lock back, and begin anew. If the kernel has lost the lobby
+ * (V5 in visit.c), the visit may wait for an unlink in the root, and that for our lock.
  * A visit brings no size beyond the row's (G4 in sizes.c). So the size is told as a growth first,
  * and then as a cut. */
 static may_yield int tell_guarded(struct fuse_request *request, bool by_file, bool may_give_way,

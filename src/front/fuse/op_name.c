@@ -100,6 +100,10 @@ int fuse_op_lookup(struct fuse_request *request)
     struct fuse_visit *visit = fuse_visit_of(request, place.name);
     if (visit)
         return fuse_visit_lookup(request, visit);
+    if (fuse_visit_names_lobby(request, place.name))
+        return fuse_visit_reply_lobby(request);
+    if (place.dir == request->front->lobby)
+        return -ENOENT;
     fuse_pins_finds(request->front, &finder);
     result = look_up(request, place, &finder);
     list_remove(&finder.link);

@@ -24,8 +24,9 @@
  * To learn that a call has ended, it takes the lock and is refused at once (latch.c). Such a visit
  * *passes*. It may go by the descriptor of the caller, so no request works under its lock.
  *
- * Handles need CAP_DAC_READ_SEARCH. Without it, the notifier finds a file by a secret name in the
- * root of the mount. It cannot find a directory so: the kernel would move it to that name.
+ * Handles need CAP_DAC_READ_SEARCH. Without it, the notifier finds a file by a secret name. It
+ * cannot find a directory so: the kernel would move it to that name. A lookup needs the lock of its
+ * directory. So these names lie in the *lobby*, a directory of ours with a secret name in the root.
  *
  * Invariants.
  * V1. A secret name means something only while a visit of its inode is under way. No listing has
@@ -35,9 +36,10 @@
  * V3. A request that waits for a visit does not count among those that are served. A daemon that
  *     ends reads the visit's own requests no more, so it must not wait for that one.
  * V4. The call has ended before the program has its answer. It would keep the mount busy.
- * V5. A name that the kernel lacks needs the lock of the root, and an unlink there may wait for our
- *     lock of the file. So while a visit has that lock, looks go by its name, one after the other.
- *     Other visits of an inode have different names.
+ * V5. An unlink in the root has its lock, and may wait for our lock of a file. A visit needs the
+ *     root's lock only if the kernel lacks the lobby. The kernel keeps it while a visit by a name
+ *     is under way, and for as long as the notifier has a place of its own (place.c).
+ * V6. The visits of an inode have different names. Linux would merge their lookups.
  *
  * Crash. The next daemon has another secret, so it refuses both requests, and the lock is free.
  *
@@ -50,14 +52,17 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "base/assert.h"
 #include "base/mem.h"
 
-#define ATTRIBUTE "system" /* before the name. Linux asks for no rights in this class. */
-#define RETURN_NS NS_PER_S /* V4 */
+#define ATTRIBUTE     "system" /* before the name. Linux asks for no rights in this class. */
+#define LOBBY_VALID_S (1u << 30)
+#define ROOT_AGAIN_NS (10 * NS_PER_S)
+#define RETURN_NS     NS_PER_S /* V4 */
 
-enum { NAME_BYTES = 80 };
+enum { NAME_BYTES = 96 };
 
 /* What a visit does at the inode. */
 enum purpose {
@@ -66,6 +71,7 @@ enum purpose {
     LOCKS,  /* for its users */
     PASSES, /* it takes the lock, and gives it back */
     SETS,   /* it has no inode, but a node */
+    ENTERS, /* the lobby; it has no inode */
 };
 
 struct fuse_visit {
@@ -74,7 +80,7 @@ struct fuse_visit {
     uint64_t ino;
     uint64_t dir;    /* its node, if it is no regular file; else 0 */
     uint64_t handle; /* the node that does not exist */
-    uint32_t number; /* in its name (V5) */
+    uint32_t number; /* in its name (V6) */
     uint32_t refs;
     uint32_t users;  /* requests that want the lock, or use it */
     uint32_t writer; /* the thread whose call it is to pass; 0: not known */
@@ -121,12 +127,14 @@ static may_yield void call_fiber(void *arg)
                 : visit->dir ? visit->dir
                              : visit->ino,
         .handle = visit->handle,
+        .lobby = visit->front->lobby_name,
         .name = visit->dir || visit->is_nameless ? NULL : name_of(visit),
         .attribute = takes_lock(visit) ? visit->attribute : NULL,
         .shown_ino = fuse_shown_ino(visit->front, visit->ino),
         .writer = visit->writer,
         .peeks = visit->purpose == PEEKS,
         .sets = visit->purpose == SETS,
+        .only_enters = visit->purpose == ENTERS,
     };
     visit->size = device->visit ? device->visit(device, &errand) : -1;
     list_remove(&visit->link);
@@ -134,15 +142,14 @@ static may_yield void call_fiber(void *arg)
     put(visit);
 }
 
-/* The newest visit with that name. NULL: none. */
-static struct fuse_visit *named(struct fuse_front *front, uint64_t ino, uint32_t number)
+static bool is_named(struct fuse_front *front, uint64_t ino, uint32_t number)
 {
-    struct fuse_visit *visit, *newest = NULL;
+    const struct fuse_visit *visit;
     list_for_each (visit, &front->visits, link) {
         if (visit->ino == ino && visit->number == number)
-            newest = visit;
+            return true;
     }
-    return newest;
+    return false;
 }
 
 /* The visit that has the lock of the inode. NULL: none. */
@@ -156,40 +163,47 @@ static struct fuse_visit *holder_of(struct fuse_front *front, uint64_t ino)
     return NULL;
 }
 
-/* V5. Names are used again, because the kernel keeps an entry for each. */
+/* V6. Names are used again, because the kernel keeps an entry for each. */
 static uint32_t free_number(struct fuse_front *front, uint64_t ino)
 {
     uint32_t number = 0;
-    while (named(front, ino, number))
+    while (is_named(front, ino, number))
         number++;
     return number;
 }
 
+/* One that no inode has. It lies among the hashes of snapshots. */
+static uint64_t spare_node(void)
+{
+    return env_entropy_u64() | 1ull << 63;
+}
+
+static void lobby_make(struct fuse_front *front)
+{
+    const uint64_t secret[2] = {env_entropy_u64(), env_entropy_u64()};
+    front->lobby = spare_node();
+    snprintf(front->lobby_name, sizeof front->lobby_name, ".claudefs-%llx-%llx",
+             (unsigned long long)secret[0], (unsigned long long)secret[1]);
+}
+
 /* The caller puts it. */
-static struct fuse_visit *visit_numbered(struct fuse_front *front, uint64_t ino,
-                                         enum purpose purpose, uint32_t number)
+static struct fuse_visit *visit_new(struct fuse_front *front, uint64_t ino, enum purpose purpose)
 {
     struct fuse_visit *visit = mem_alloc(sizeof *visit);
-    *visit = (struct fuse_visit){
-        .front = front, .ino = ino, .number = number, .refs = 2, .purpose = purpose};
-    visit->handle = env_entropy_u64() | 1ull << 63; /* among the hashes of snapshots */
-    while (front->secret[0] == 0) {
-        front->secret[0] = env_entropy_u64();
-        front->secret[1] = env_entropy_u64();
-    }
-    snprintf(visit->attribute, sizeof visit->attribute, ATTRIBUTE ".claudefs-%llx-%llx-%llx-%x",
-             (unsigned long long)front->secret[0], (unsigned long long)front->secret[1],
+    *visit = (struct fuse_visit){.front = front,
+                                 .ino = ino,
+                                 .handle = spare_node(),
+                                 .number = free_number(front, ino),
+                                 .refs = 2,
+                                 .purpose = purpose};
+    if (front->lobby == 0)
+        lobby_make(front);
+    snprintf(visit->attribute, sizeof visit->attribute, ATTRIBUTE "%s-%llx-%x", front->lobby_name,
              (unsigned long long)ino, visit->number);
     waitq_init(&visit->changed);
     list_push_back(&front->visits, &visit->link);
     fiber_spawn("fuse-visit", call_fiber, visit);
     return visit;
-}
-
-/* With a name of its own. */
-static struct fuse_visit *visit_new(struct fuse_front *front, uint64_t ino, enum purpose purpose)
-{
-    return visit_numbered(front, ino, purpose, free_number(front, ino));
 }
 
 /* V3. Returns when *done is true, or the call has ended, or at the deadline. */
@@ -283,30 +297,9 @@ static may_yield int await_look(struct fuse_visit *visit, uint64_t deadline_ns)
     return result;
 }
 
-/* V5. False: another look has the holder's name at the deadline. */
-static may_yield bool await_name(struct fuse_front *front, uint64_t ino, uint64_t deadline_ns)
-{
-    for (;;) {
-        const struct fuse_visit *holder = holder_of(front, ino);
-        struct fuse_visit *look = holder ? named(front, ino, holder->number) : NULL;
-        if (look == holder)
-            return true;
-        look->refs++;
-        await(look, &look->ended, deadline_ns);
-        const bool ended = look->ended;
-        put(look);
-        if (!ended)
-            return false;
-    }
-}
-
 int fuse_visit_look(struct fuse_front *front, uint64_t ino, bool may_cut, uint64_t deadline_ns)
 {
-    if (!await_name(front, ino, deadline_ns))
-        return -ERR_TIMED_OUT;
-    const struct fuse_visit *holder = holder_of(front, ino); /* V5 */
-    struct fuse_visit *visit =
-        visit_numbered(front, ino, LOOKS, holder ? holder->number : free_number(front, ino));
+    struct fuse_visit *visit = visit_new(front, ino, LOOKS);
     visit->may_cut = may_cut;
     return await_look(visit, deadline_ns);
 }
@@ -387,8 +380,7 @@ bool fuse_visit_await_set(struct fuse_front *front, uint64_t node, uint64_t dead
     return true;
 }
 
-/* It does not go by the holder's name. That may be in use by an earlier visit,
- * which waits for the READ (V5). The caller puts it. */
+/* The caller puts it. */
 static may_yield struct fuse_visit *visit_for_read(struct fuse_front *front,
                                                    const struct client_file *file,
                                                    enum purpose purpose, uint64_t end,
@@ -470,6 +462,42 @@ void fuse_visit_await(struct fuse_front *front, uint64_t ino)
     }
 }
 
+/* ---- the start ------------------------------------------------------------------------------- */
+
+static may_yield void enter_lobby(struct fuse_front *front)
+{
+    struct fuse_visit *visit = visit_new(front, 0, ENTERS);
+    const uint64_t end_ns = env_now_ns() + VISIT_NS;
+    visit->is_nameless = true;
+    visit->arrived = true; /* no request is its own */
+    while (!visit->ended && waitq_wait(&visit->changed, end_ns) == 0)
+        continue;
+    put(visit);
+}
+
+/* The way to the lobby needs the rights of the root. A visit that waited for them in an outage
+ * would keep the file system from its end. */
+static may_yield void resume_fiber(void *arg)
+{
+    struct fuse_front *front = arg;
+    const struct client_cred cred = {.uid = geteuid(), .gid = getegid(), .checked = true};
+    struct wire_attr attr;
+    if (!fuse_notifier_place(&front->notifier))
+        return;
+    while (client_getattr(front->client, &cred, client_root(front->client), &attr) < 0)
+        fiber_sleep(ROOT_AGAIN_NS);
+    enter_lobby(front);
+}
+
+/* A copy of a place keeps that busy for a moment. So it is made before anybody may unmount. */
+void fuse_visit_start(struct fuse_front *front, bool resumes)
+{
+    if (resumes)
+        fiber_spawn("fuse-place", resume_fiber, front);
+    else if (fuse_notifier_place(&front->notifier))
+        enter_lobby(front);
+}
+
 /* ---- its requests ---------------------------------------------------------------------------- */
 
 bool fuse_visit_enters(const struct fuse_request *request)
@@ -487,9 +515,7 @@ static bool is_of(const struct fuse_visit *visit, const struct fuse_request *req
     if (request->head.opcode != FUSE_LOOKUP)
         return node == visit->ino && slice_equal(name, slice_of(own, strlen(own)));
     own = node == visit->handle ? "." : name_of(visit);
-    return (node == visit->handle ||
-            (!visit->dir && node == client_root(request->front->client))) &&
-           slice_equal(name, slice_of(own, strlen(own)));
+    return slice_equal(name, slice_of(own, strlen(own)));
 }
 
 struct fuse_visit *fuse_visit_of(const struct fuse_request *request, struct slice name)
@@ -500,6 +526,25 @@ struct fuse_visit *fuse_visit_of(const struct fuse_request *request, struct slic
             return visit;
     }
     return NULL;
+}
+
+bool fuse_visit_names_lobby(const struct fuse_request *request, struct slice name)
+{
+    const struct fuse_front *front = request->front;
+    return front->lobby != 0 && request->head.nodeid == client_root(front->client) &&
+           slice_equal(name, slice_of(front->lobby_name, strlen(front->lobby_name)));
+}
+
+/* Linux asks nothing else about it. It looks for no ACL if the group has no rights. */
+int fuse_visit_reply_lobby(struct fuse_request *request)
+{
+    const struct fuse_entry_out entry = {
+        .nodeid = request->front->lobby,
+        .entry_valid = LOBBY_VALID_S,
+        .attr_valid = LOBBY_VALID_S,
+        .attr = {.mode = S_IFDIR | S_IXUSR, .nlink = 2, .uid = geteuid(), .gid = getegid()},
+    };
+    return fuse_reply(request, &entry, sizeof entry);
 }
 
 static may_yield int look_up_dir(struct fuse_request *request, struct fuse_visit *visit)

@@ -12,6 +12,9 @@ struct fuse_front;
 struct fuse_request;
 struct fuse_visit;
 
+/* Have the notifier make its own place, and keep the lobby there. The first daemon waits for that.
+ * One that resumes does not. */
+may_yield void fuse_visit_start(struct fuse_front *front, bool resumes);
 /* Have the notifier take the lock of the inode in the kernel, and wait until it has, or until the
  * deadline (0: none). The caller passes *ret_visit to fuse_visit_unlock. -ERR_TIMED_OUT;
  * -EOPNOTSUPP: the notifier does not get to the file. */
@@ -21,7 +24,7 @@ may_yield must_check int fuse_visit_lock(struct fuse_front *front, uint64_t ino,
  * thread that may have the file open for writing, or 0. Errors as above. */
 may_yield must_check int fuse_visit_pass(struct fuse_front *front, uint64_t ino, uint32_t writer,
                                          uint64_t deadline_ns);
-/* After its -ERR_TIMED_OUT: may that visit still have to find the file by its name in the root
+/* After its -ERR_TIMED_OUT: may that visit still wait for the lock of the root
  * (V5)? False also if that is not known at the deadline. */
 may_yield bool fuse_visit_needs_root(struct fuse_front *front, uint64_t ino, uint64_t deadline_ns);
 /* The visit that has the lock now, for one more user. NULL: none has. */
@@ -66,7 +69,10 @@ bool fuse_visit_enters(const struct fuse_request *request);
 /* Is this LOOKUP or REMOVEXATTR one of a visit? NULL: no. The result is good until the next yield.
  */
 struct fuse_visit *fuse_visit_of(const struct fuse_request *request, struct slice name);
+/* Is this LOOKUP one of the lobby? */
+bool fuse_visit_names_lobby(const struct fuse_request *request, struct slice name);
 /* Their handlers, as those of fuse_op.h. */
+may_yield int fuse_visit_reply_lobby(struct fuse_request *request);
 may_yield int fuse_visit_lookup(struct fuse_request *request, struct fuse_visit *visit);
 may_yield int fuse_visit_stay(struct fuse_request *request, struct fuse_visit *visit);
 

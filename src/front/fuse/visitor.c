@@ -1,17 +1,19 @@
 /* SPDX-License-Identifier: MIT */
 /* The system calls of a visit: how a thread of the notifier gets to an inode.
  *
- * Problem. A visit (visit.c) needs a path to the mount. We must keep none, because that would keep
- * the mount busy. The mount may have been moved, covered, made read-only or detached.
+ * Problem. A visit (visit.c) has to get to an inode without its names. Only root may open handles.
  *
  * Way. The visitor takes the first of three ways that is open.
  *
  *     way          needs                                   reaches
- *     handle       CAP_DAC_READ_SEARCH, and a mount of     any inode
+ *     handle       CAP_DAC_READ_SEARCH, and a place of     any inode
  *                  any directory
  *     descriptor   the right to read a writer's /proc      his file, but not for a look
- *     name         a mount of the root, and its lock       any regular file
+ *     name         a place of the root, for the lobby      any regular file
  *
+ * The place is the notifier's own (place.c). If it has none, the visitor tries those of users.
+ * Since Linux 6.10, a process in the user namespace of that place may open the handles of
+ * directories. Linux looks at the type only after the lookup, so that is enough for any look.
  * A lock and a SETATTR need a writable mount. A writer's descriptor always has one.
  * The search for it takes long if he has many. So the name comes after his first FEW_DESCRIPTORS.
  * Only a visit for the lock goes on after that, because it is not repeated meanwhile (V2).
@@ -21,8 +23,10 @@
  * P2. The search for a descriptor touches no other file of the writer. Its file system may hang.
  *     Nor does it read the fdinfo of what has no path. That of an epoll is long, and needs a lock.
  * P3. The thread keeps nothing of the mount after the errand.
- * P4. A writer's descriptor comes before other places than the mount's own. A visit keeps its
- *     place busy, and only that of the writer is busy anyway.
+ * P4. A writer's descriptor comes before the places of users, but for the first one. A visit keeps
+ *     its place busy, and only that of the writer is busy anyway.
+ * P5. If a look goes by a handle, no other visit needs the lock of the root. The daemon relies on
+ *     that (sizes.c). So a look without CAP_DAC_READ_SEARCH goes so only from the kept lobby.
  *
  * Limits. Linux shows the inode in fdinfo since 5.14. A writer who swaps descriptors during the
  * search gets round P2. */
@@ -35,6 +39,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/wait.h>
 #include <sys/xattr.h>
 #include <unistd.h>
 
@@ -45,8 +50,12 @@ enum { FEW_DESCRIPTORS = 256 };
 
 struct visitor {
     const struct fuse_errand *errand;
-    const char *mountpoint;
+    const struct fuse_place *place;
+    int own;       /* a directory of the notifier's own place; negative: it has none */
+    bool is_lobby; /* that one; else it is the root */
+    bool is_own;   /* the thread goes from there now */
     uint32_t device_number;
+    bool (*way)(struct visitor *visitor); /* false: another place might do better */
     bool done;
     int64_t size; /* negative: it has not peeked */
 };
@@ -73,10 +82,65 @@ static bool call_at(struct visitor *visitor, int fd)
     return error != EROFS;
 }
 
+/* ---- places ---------------------------------------------------------------------------------- */
+
+/* Go the way, with the directory as the working directory of this thread alone. A handle takes no
+ * descriptor with O_PATH, and any other open would cost requests and show in inotify. */
+static bool go_from(struct visitor *visitor, int dir)
+{
+    if (!fuse_lies_on(dir, visitor->device_number) || /* P1 */
+        unshare(CLONE_FS) < 0 || fchdir(dir) < 0)
+        return false;
+    const bool is_over = visitor->way(visitor);
+    if (chdir("/") < 0)
+        _exit(1); /* P3 */
+    return is_over;
+}
+
+static bool go_from_path(void *context, const char *path)
+{
+    const int dir = open(path, O_PATH | O_DIRECTORY | O_CLOEXEC);
+    if (dir < 0)
+        return false;
+    const bool is_over = go_from(context, dir);
+    close(dir);
+    return is_over;
+}
+
+static bool go_from_first(struct visitor *visitor)
+{
+    visitor->is_own = visitor->own >= 0;
+    const bool is_over = visitor->is_own ? go_from(visitor, visitor->own)
+                                         : go_from_path(visitor, visitor->place->mountpoint);
+    visitor->is_own = false;
+    return is_over;
+}
+
+static bool is_in_kept_lobby(const struct visitor *visitor)
+{
+    return visitor->is_own && visitor->is_lobby;
+}
+
+static bool into_lobby(struct visitor *visitor)
+{
+    if (is_in_kept_lobby(visitor))
+        return true;
+    if (chdir(visitor->errand->lobby) < 0)
+        return false;
+    if (visitor->is_own)
+        fuse_place_keep_lobby(visitor->place, open(".", O_PATH | O_CLOEXEC));
+    return true;
+}
+
+static void go_from_others(struct visitor *visitor, enum fuse_places places)
+{
+    fuse_each_place(visitor->device_number, places, go_from_path, visitor);
+}
+
 /* ---- by a handle ----------------------------------------------------------------------------- */
 
-/* As open(2). The thread is in a directory of the mount. */
-static int open_node(uint64_t node)
+/* As open(2). */
+static int open_node(uint64_t node, int flags)
 {
     enum { FILEID_INO64_GEN = 0x81 }; /* fuse_encode_fh of Linux */
     alignas(struct file_handle) uint8_t room[sizeof(struct file_handle) + 3 * sizeof(uint32_t)];
@@ -84,33 +148,47 @@ static int open_node(uint64_t node)
     const struct file_handle head = {.handle_bytes = sizeof words, .handle_type = FILEID_INO64_GEN};
     memcpy(room, &head, sizeof head);
     memcpy(room + sizeof head, words, sizeof words);
-    return open_by_handle_at(AT_FDCWD, (void *)room, O_PATH | O_CLOEXEC);
+    return open_by_handle_at(AT_FDCWD, (void *)room, O_PATH | O_CLOEXEC | flags);
 }
 
-/* Make the place the working directory of this thread alone. A handle takes no descriptor with
- * O_PATH, and any other open would cost requests and show in inotify. */
-static bool enter(const char *place, uint32_t device_number)
+/* A look ends with ESTALE. */
+static bool looks(uint64_t handle, int flags)
 {
-    const int fd = open(place, O_PATH | O_DIRECTORY | O_CLOEXEC);
-    if (fd < 0)
+    return open_node(handle, flags) < 0 && errno == ESTALE;
+}
+
+/* No process with threads may enter a user namespace. */
+static bool looks_in_child(const struct visitor *visitor)
+{
+    int status = 1;
+    const int users = fuse_place_open_users(visitor->place);
+    if (users < 0)
         return false;
-    const bool is_in = fuse_lies_on(fd, device_number) && /* P1 */
-                       unshare(CLONE_FS) == 0 && fchdir(fd) == 0;
-    close(fd);
-    return is_in;
+    const pid_t child = _Fork();
+    if (child == 0)
+        _exit(setns(users, CLONE_NEWUSER) < 0 || !looks(visitor->errand->handle, O_DIRECTORY));
+    if (child > 0)
+        (void)TEMP_FAILURE_RETRY(waitpid(child, &status, 0));
+    close(users);
+    return status == 0;
 }
 
-static bool by_handle(void *context, const char *place)
+static bool look_by_handle(const struct visitor *visitor)
 {
-    struct visitor *visitor = context;
+    if (!is_in_kept_lobby(visitor)) /* P5 */
+        return looks(visitor->errand->handle, 0);
+    return looks(visitor->errand->handle, O_DIRECTORY) ||
+           (errno == EPERM && looks_in_child(visitor));
+}
+
+static bool by_handle(struct visitor *visitor)
+{
     const struct fuse_errand *errand = visitor->errand;
-    const bool opens = errand->attribute || errand->peeks || errand->sets;
-    if (!enter(place, visitor->device_number))
-        return false;
-    const int fd = open_node(opens ? errand->node : errand->handle);
-    visitor->done = fd < 0 && errno == ESTALE && !opens; /* so a look ends */
-    if (chdir("/") < 0)
-        _exit(1); /* P3 */
+    if (!errand->attribute && !errand->peeks && !errand->sets) {
+        visitor->done = look_by_handle(visitor);
+        return true;
+    }
+    const int fd = open_node(errand->node, 0);
     return fd < 0 || call_at(visitor, fd);
 }
 
@@ -152,33 +230,49 @@ static void by_descriptor(struct visitor *visitor, uint32_t count)
 /* ---- by a name ------------------------------------------------------------------------------- */
 
 /* A lock goes without /proc here. */
-static bool by_name(void *context, const char *place)
+static bool by_name(struct visitor *visitor)
 {
-    struct visitor *visitor = context;
     const struct fuse_errand *errand = visitor->errand;
-    char path[PATH_MAX];
-    snprintf(path, sizeof path, "%s/%s", place, errand->name);
+    if (!into_lobby(visitor))
+        return false;
     if (errand->attribute) {
-        visitor->done = lremovexattr(path, errand->attribute) == 0 || errno == EOPNOTSUPP;
+        visitor->done = lremovexattr(errand->name, errand->attribute) == 0 || errno == EOPNOTSUPP;
         return visitor->done;
     }
-    const int fd = open(path, O_PATH | O_NOFOLLOW | O_CLOEXEC);
+    const int fd = open(errand->name, O_PATH | O_NOFOLLOW | O_CLOEXEC);
     return fd >= 0 && call_at(visitor, fd);
 }
 
-int64_t fuse_visitor_run(const struct fuse_errand *errand, const char *mountpoint,
+static void try_ways(struct visitor *visitor)
+{
+    const struct fuse_errand *errand = visitor->errand;
+    visitor->way = by_handle;
+    const bool has_tried_handle = go_from_first(visitor);
+    if (!visitor->done && errand->writer)
+        by_descriptor(visitor, FEW_DESCRIPTORS);
+    if (!visitor->done && !has_tried_handle) /* P4 */
+        go_from_others(visitor, FUSE_ALL_PLACES);
+    visitor->way = by_name;
+    if (!visitor->done && errand->name && !go_from_first(visitor))
+        go_from_others(visitor, FUSE_ROOT_PLACES);
+    if (!visitor->done && errand->writer && errand->attribute)
+        by_descriptor(visitor, UINT32_MAX);
+}
+
+int64_t fuse_visitor_run(const struct fuse_errand *errand, const struct fuse_place *place,
                          uint32_t device_number)
 {
-    struct visitor visitor = {
-        .errand = errand, .mountpoint = mountpoint, .device_number = device_number, .size = -1};
-    const bool has_tried_handle = by_handle(&visitor, mountpoint);
-    if (!visitor.done && errand->writer)
-        by_descriptor(&visitor, FEW_DESCRIPTORS);
-    if (!visitor.done && !has_tried_handle) /* P4 */
-        fuse_each_place(device_number, FUSE_ALL_PLACES, by_handle, &visitor);
-    if (!visitor.done && errand->name && !by_name(&visitor, mountpoint))
-        fuse_each_place(device_number, FUSE_ROOT_PLACES, by_name, &visitor);
-    if (!visitor.done && errand->writer && errand->attribute)
-        by_descriptor(&visitor, UINT32_MAX);
+    struct visitor visitor = {.errand = errand,
+                              .place = place,
+                              .device_number = device_number,
+                              .way = into_lobby,
+                              .size = -1};
+    visitor.own = fuse_place_open(place, &visitor.is_lobby);
+    if (!errand->only_enters)
+        try_ways(&visitor);
+    else if (visitor.own >= 0)
+        (void)go_from_first(&visitor);
+    if (visitor.own >= 0)
+        close(visitor.own);
     return visitor.size;
 }
