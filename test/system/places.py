@@ -63,6 +63,7 @@ def idle_place(demo, mount, name, slow):
     os.mkdir(used)
     with mount(demo, name) as top:
         keeper = demo.keeper_pid(name)
+        check("by a place of its own" in run(CLAUDEFS, "mount", "--show", top), f"{name}: mount --show tells of the place")
         run("mount", "--bind", top, used)
         try:
             stalled([f"{used}/log", f"{demo.mnt}/log"], slow, os.writev, 1, 2 << 20, after=lambda: run("umount", top))
@@ -166,7 +167,8 @@ def test():
         print("Linux mounts no device again: skipped")
         sys.exit(cluster.SKIPPED)
     demo = Cluster(nodes=1, copies=1)
-    with demo.second_mount(name="slow") as slow_top:
+    with demo.second_mount(name="slow", enter=cluster.forbid_own_place) as slow_top:
+        check("by the places of users" in run(CLAUDEFS, "mount", "--show", slow_top), "mount --show tells that there is no place")
         put(f"{demo.mnt}/source", b"a")
         slow = f"{slow_top}/source", cluster.child(demo.keeper_pid("slow"))
         idle_place(demo, root_mount, "root", slow)

@@ -38,6 +38,7 @@ struct fuse_notifier {
     uint32_t device_number; /* of the mount; 0: not known */
     uint64_t ids;
     bool over;
+    bool has_place; /* it has made one */
     struct list notices;
 };
 /* Give it the mount's device. */

@@ -33,6 +33,7 @@ struct fuse_load {
     uint32_t requests;
     uint64_t oldest_ns; /* how long the first of them has waited */
     uint64_t ino;       /* of the file by which it was asked */
+    bool has_own_place; /* its notifier has made one for visits (place.c) */
 };
 
 /* What a keeper process hands to each daemon that it starts (keep.c). */

@@ -21,7 +21,8 @@ void fuse_load_of(const struct fuse_front *front, const struct fuse_request *ask
                   struct fuse_load *ret_load)
 {
     const struct fuse_request *request;
-    *ret_load = (struct fuse_load){.ino = asks ? asks->head.nodeid : 0};
+    *ret_load = (struct fuse_load){.ino = asks ? asks->head.nodeid : 0,
+                                   .has_own_place = front->notifier.has_place};
     for (uint32_t i = 0; i < FUSE_PLACES; i++) {
         list_for_each (request, &front->places[i], link) {
             const struct fuse_row *row = fuse_row(request->head.opcode);

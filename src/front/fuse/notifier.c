@@ -352,7 +352,8 @@ int64_t fuse_notifier_store(struct fuse_notifier *notifier, const struct iovec *
 
 bool fuse_notifier_place(struct fuse_notifier *notifier)
 {
-    return ask(notifier, PLACES, NULL, 0, (struct notice){0}) > 0;
+    notifier->has_place = ask(notifier, PLACES, NULL, 0, (struct notice){0}) > 0;
+    return notifier->has_place;
 }
 
 int64_t fuse_notifier_visit(struct fuse_notifier *notifier, const struct fuse_errand *errand)
