@@ -422,6 +422,61 @@ static void a_store_is_away(void **state)
     fake_play(12, store_away_body);
 }
 
+/* ---- the throttle by itself ------------------------------------------------------------------ */
+
+static void answer(struct throttle_pass *pass, int status, uint32_t carried)
+{
+    static struct msg reply;
+    pass->carried = carried;
+    throttle_leave(pass, &(struct rpc_call){.status = status, .reply = &reply});
+}
+
+/* N2. All answers come at once. The throttle is static, because it never frees its shares. */
+static void growth_body(void)
+{
+    static struct throttle throttle;
+    struct throttle_pass pass = {.throttle = &throttle, .bytes = MIB};
+    throttle_init(&throttle, MIB);
+    for (uint32_t i = 0; i < 1000; i++) {
+        CHECK(throttle_enter(&pass, 1));
+        answer(&pass, 0, DATA_BLOCK_BYTES);
+    }
+    CHECK(throttle.limit_bytes == MIB);
+    CHECK(throttle_enter(&pass, 1));
+    answer(&pass, -ERR_BUSY, 0);
+    CHECK(throttle.limit_bytes == MIB);
+    CHECK(throttle_enter(&pass, 1));
+    answer(&pass, -ERR_NO_BUCKET, 0);
+    CHECK(throttle.limit_bytes == 8 * MIB);
+}
+
+static void small_answers_prove_nothing(void **state)
+{
+    fake_play(15, growth_body);
+}
+
+/* N3. The passes are of different groups, and the later ones are smaller. */
+static void order_body(void)
+{
+    static struct throttle throttle;
+    struct throttle_pass passes[FILES];
+    throttle_init(&throttle, THROTTLE_MIN_BYTES);
+    for (uint32_t i = 0; i < FILES; i++) {
+        passes[i] = (struct throttle_pass){.throttle = &throttle, .bytes = MIB >> i};
+        CHECK(throttle_enter(&passes[i], FILES - i) == (i == 0));
+    }
+    for (uint32_t i = 0; i < FILES; i++) {
+        for (uint32_t j = i; j < FILES; j++)
+            CHECK(throttle_enter(&passes[j], FILES - j) == (j == i));
+        answer(&passes[i], 0, 0);
+    }
+}
+
+static void passes_keep_their_order(void **state)
+{
+    fake_play(16, order_body);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -440,6 +495,8 @@ int main(void)
         cmocka_unit_test(a_late_server_is_no_excuse),
         cmocka_unit_test(a_hopeless_link_ends_calls),
         cmocka_unit_test(a_store_is_away),
+        cmocka_unit_test(small_answers_prove_nothing),
+        cmocka_unit_test(passes_keep_their_order),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

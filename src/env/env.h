@@ -283,17 +283,6 @@ void conn_pause(struct conn *conn);
 /* There is room now, also for the message that ops->room refused: read on. Messages may be
  * delivered before this returns. */
 void conn_resume(struct conn *conn);
-/* Tells a slow peer from one that stands still, and a busy process from a dead link. bytes: how
- * much has gone over the connection, both ways, as confirmed by the peer's host. unfinished: the
- * peer has not sent the rest of a message, or has not taken all of ours. silent_ns: 0 if the peer's
- * host has confirmed all that it was sent; else the time since it said anything. The host answers
- * by itself, also while the process there is busy or stopped. */
-struct conn_progress {
-    bool unfinished;
-    uint64_t bytes;
-    uint64_t silent_ns;
-};
-void conn_progress(struct conn *conn, struct conn_progress *ret_progress);
 /* Close and free; queued messages may be lost. No callback follows. */
 void conn_close(struct conn *conn);
 

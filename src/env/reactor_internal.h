@@ -12,6 +12,7 @@
 #include "env/http.h"
 #include "env/key.h"
 #include "env/key_internal.h"
+#include "env/progress.h"
 #include "format/wire_header.h"
 
 struct env_backend;

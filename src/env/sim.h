@@ -87,6 +87,7 @@ struct sim_net_config {
     uint64_t bytes_per_us;       /* of one connection and direction; 0: no limit */
     uint64_t far_ns;             /* between sites, messages take so much longer, */
     uint64_t far_bytes_per_us;   /* and have this limit instead */
+    uint64_t far_bytes_per_ms;   /* or this one, unless it is 0 */
     uint64_t silence_timeout_ns; /* unanswered this long: the connection is lost */
 };
 /* Applies to messages sent from now on. Defaults: 20-80 us, no slow ones, 1 GB/s, 5 s. */

@@ -4,6 +4,7 @@
  * Method: small clusters; fibers record what they saw. */
 #include "base/mem.h"
 #include "env/env_test_util.h"
+#include "env/progress.h"
 #include "env/sim.h"
 
 enum { PORT = 7000, BLOCK = DISK_BLOCK_BYTES };

@@ -231,6 +231,7 @@ static may_yield int send(struct map_asker *asker, struct map_ask *ask, const st
         .payload = ask->payload,
         .room = ask->room,
         .deadline_ns = ask->deadline_ns ? MIN(try_ns, ask->deadline_ns) : try_ns,
+        .arriving_ns = ask->payload.bytes == 0 ? throttle_arriving_ns(&ask->pass) : NULL,
     };
     rpc_send(asker->rpc, &place->addr, &flight->async);
     while (!flight->done) {

@@ -16,7 +16,8 @@
  * every half second meanwhile, and is asked again. One that has just lost its connection is asked
  * again when it is back: to fence a mount may cost its programs what they wrote last. A new primary
  * lets what he sends wait for the leases of the last one (stranger.c). So he has time until after
- * that.
+ * that. On a full link, the recall and its answer may take seconds. So silence counts from the
+ * last sign of that (net/pulse.c). Other leases need no such patience: they end by the clock.
  *
  * A server that is cut off hears no client, and its request for a fence would arrive when it is
  * back. So silence counts only after the server has had its lease for a whole term. A shorter gap
@@ -33,6 +34,7 @@
 #include "map/touch.h"
 #include "meta/open.h"
 #include "meta/stranger.h"
+#include "net/pulse.h"
 
 enum { FENCES_AT_ONCE = 64 };
 #define TERM_NS  (META_LEASE_NS + LEASE_MARGIN_NS)
@@ -48,6 +50,8 @@ struct recall {
     uint64_t session;
     uint64_t *asked;   /* NULL, or its place in recall_asked.sessions */
     uint64_t until_ns; /* then nothing that it was granted goes on */
+    uint64_t limit_ns; /* 0, or until when a full link is waited for */
+    struct rpc_vigil vigil;
     int status;
     bool again;
 };
@@ -85,7 +89,10 @@ static void answered(struct rpc_async *async)
         rpc_send_session(async->rpc, recall->session, async);
         return;
     }
+    const bool is_excused = recall->limit_ns != 0 && rpc_vigil_end(&recall->vigil);
     recall->status = async->call.status;
+    if (recall->status == -ERR_TIMED_OUT && is_excused)
+        recall->status = -ERR_BUSY;
     if (recall->asked && recall->status >= 0)
         *recall->asked = 0; /* L3 of writer.c: others may take much longer */
     rpc_call_fini(&async->call);
@@ -121,6 +128,8 @@ static may_yield void tell_all(struct meta_group *mg, const struct recalls *reca
                      .deadline_ns = recall->until_ns ? recall->until_ns : end_ns},
         };
         rpc_send_session(mg->service->rpc, recall->session, &recall->async);
+        if (recall->limit_ns != 0)
+            rpc_vigil_begin(&recall->vigil, &recall->async, TERM_NS, recall->limit_ns);
     }
     (void)gather_wait(&gather); /* each says for itself how it went */
     for (uint32_t i = 0; i < recalls->count; i++) {
@@ -449,8 +458,10 @@ int recall_writers(struct meta_group *mg, const struct lease_item *item, struct 
     while (recalls.count > 0 && env_now_ns() < deadline_ns && !mg->dead) {
         uint32_t count = recalls.count;
         bool away = false, excused = false;
-        for (uint32_t i = 0; i < count; i++)
+        for (uint32_t i = 0; i < count; i++) {
             recalls.all[i].asked = &asked->sessions[i];
+            recalls.all[i].limit_ns = deadline_ns;
+        }
         tell_all(mg, &recalls, &what, (struct slice){0});
         recalls.count = 0;
         for (uint32_t i = 0; i < count; i++) {

@@ -35,7 +35,7 @@ may_yield void recall_strange_reads(struct meta_group *mg, uint64_t ino);
 may_yield uint32_t recall_flush(struct meta_group *mg, bool everybody);
 /* Have the sessions send what they keep back of the inode, and stop writing to it. Returns when all
  * have, or are silent for so long that they no longer say that something is written: how many are.
- * -ERR_BUSY: at the deadline one still sends, or we are cut off.
+ * -ERR_BUSY: at the deadline one still sends, or has a full link, or we are cut off.
  * asked: in and out, who has not answered yet; 0 stands in the place of one who just has. */
 may_yield must_check int recall_writers(struct meta_group *mg, const struct lease_item *item,
                                         struct recall_asked *asked, uint64_t deadline_ns);

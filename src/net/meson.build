@@ -1,4 +1,4 @@
-net_lib = static_library('net', files('jam.c', 'reach.c', 'relay.c', 'rpc.c', 'rpc_client.c', 'rpc_conn.c', 'rpc_door.c',
+net_lib = static_library('net', files('jam.c', 'pulse.c', 'reach.c', 'relay.c', 'rpc.c', 'rpc_client.c', 'rpc_conn.c', 'rpc_door.c',
   'rpc_fabric.c', 'rpc_hello.c', 'rpc_metrics.c', 'rpc_server.c', 'rpc_top.c', 'rpc_trace.c', 'stamp.c', 'way.c', 'throttle.c'), include_directories: inc, link_with: [base_lib, format_lib])
 
 test('net-stamp', executable('net_stamp_test', files('stamp.c', 'stamp_test.c'), include_directories: inc, link_with: [env_lib, format_lib, base_lib],

@@ -38,6 +38,7 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "base/plant.h"
+#include "env/progress.h"
 
 #define STAGGER_NS  (200 * NS_PER_MS)
 #define LOOK_NS     (200 * NS_PER_MS)
@@ -277,14 +278,6 @@ static may_yield void change_fiber(void *arg)
         rpc_conn_put(before);
 }
 
-/* Something for the other host to confirm: an answer that nobody waits for. */
-static void pulse(struct rpc_conn *rconn)
-{
-    struct wire_header header = {.type = RPC_PING, .flags = WIRE_REPLY};
-    uint32_t head_bytes = rpc_encode(rconn->rpc, &header, NULL, 0, NULL, 0);
-    conn_send(rconn->conn, rconn->rpc->scratch, head_bytes, (struct buf_slice){0});
-}
-
 /* The next look tells whether something has come by then. sends: a message leaves in any case. */
 static void look_later(struct rpc_peer *peer, bool sends)
 {
@@ -292,7 +285,7 @@ static void look_later(struct rpc_peer *peer, bool sends)
     struct conn_progress progress;
     conn_progress(peer->conn->conn, &progress);
     if (progress.silent_ns == 0 && !sends)
-        pulse(peer->conn);
+        rpc_pulse(peer->conn, 0); /* something for the other host to confirm */
     way->bytes = progress.bytes;
     timer_arm(&way->look, env_now_ns() + LOOK_NS);
 }

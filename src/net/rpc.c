@@ -56,6 +56,7 @@ struct rpc *rpc_new(const struct rpc_identity *identity)
     list_init(&rpc->free_requests);
     list_init(&rpc->lost_listeners);
     rpc_door_init(rpc);
+    rpc_pulses_init(rpc);
     /* Ids start anywhere, so that a reply meant for an earlier process never matches. */
     rpc->next_request_id = env_entropy_u64() & 0xffffffffffffull;
     return rpc;

@@ -59,6 +59,7 @@ struct rpc_call {
     struct buf_slice payload;
     struct fabric_room room; /* for the reply's payload; in use until the call ends */
     uint64_t deadline_ns;
+    uint64_t *arriving_ns; /* NULL, or set to the time while replies arrive slowly (pulse.c) */
     /* out */
     int status;        /* as returned */
     struct msg *reply; /* owned by the caller (rpc_call_fini); NULL when no reply came */

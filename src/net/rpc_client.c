@@ -106,6 +106,7 @@ void rpc_call_answered(struct rpc_conn *rconn, struct msg *msg)
     if (!async || async->conn != rconn || async->call.type != (enum rpc_type)msg->header->type) {
         if (msg->header->status >= 0 && served_ns < PROMPT_NS)
             rconn->late_ns = env_now_ns();
+        rpc_pulse_hear(rconn, msg->header);
         msg_free(msg); /* its deadline has passed, or there was no such call */
         return;
     }
@@ -266,6 +267,7 @@ void rpc_send(struct rpc *rpc, const struct net_addr *to, struct rpc_async *asyn
         rpc_way_watch(peer);
     if (peer->way.several)
         rpc_links_watch(peer);
+    rpc_pulses_watch(rpc, call);
     if (peer->conn && peer->conn->jam.until_bytes == 0) {
         if (call->room.bytes > 0)
             conn_send_offer(peer->conn->conn, rpc->scratch, head_bytes, call->room);

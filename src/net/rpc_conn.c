@@ -106,6 +106,7 @@ static void message(struct conn *conn, void *context, struct msg *msg)
     struct rpc_conn *rconn = context;
     uint32_t held_bytes = rconn->receiving_bytes;
     rconn->receiving_bytes = 0;
+    rconn->flow.delivered = true;
     bool talks = rconn->greeted && msg->header->type != RPC_HELLO;
     if (msg->header->level > rconn->rpc->levels.program) {
         refuse_level(rconn, msg, held_bytes);

@@ -51,6 +51,7 @@
 #include "base/mem.h"
 #include "base/plant.h"
 #include "env/backlog.h"
+#include "env/progress.h"
 #include "format/wire_data.h"
 
 enum {

@@ -7,6 +7,7 @@
 #include "net/door.h"
 #include "net/jam.h"
 #include "net/level.h"
+#include "net/pulse.h"
 #include "net/rpc_fabric_internal.h"
 #include "net/stamp.h"
 
@@ -111,6 +112,7 @@ struct rpc_conn {
     uint32_t unproved_sweeps;
     struct rpc_fabric fabric;
     struct rpc_jam jam;
+    struct rpc_flow flow;
 };
 
 /* A process that has made connections to us: a client (id) or a node (node, incarnation). The
@@ -172,6 +174,7 @@ struct rpc {
     struct list relays; /* connections that we pass on */
     uint32_t relay_count;
     struct list relay_waiters; /* sides of them with a message for which there is no room */
+    struct rpc_pulses pulses;
     struct rpc_stats stats;
     struct rpc_served *served; /* by type; NULL unless it listens */
     struct list watches;       /* rpc_top.c */

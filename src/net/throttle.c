@@ -22,7 +22,8 @@
  *     minutes, and takes seconds each time. Other files would else wait behind it.
  * N3. Passes get inside in the order in which they came, but for N4.
  * N4. A group that has owed an answer for much longer than its bytes need is *stalled*. It has the
- *     limit for itself, and holds up no other group.
+ *     limit for itself, and holds up no other group. The time in which replies of its server
+ *     arrive does not count: a new client does not know yet how long bytes need.
  * N5. Waiting behind bytes that arrive is no silence of servers. So it is excused, unless the
  *     request's own group is stalled.
  *
@@ -51,7 +52,8 @@ struct throttle_share {
     struct htable_node node; /* in throttle.shares */
     struct list link;        /* in throttle.busy, unless bytes is 0 */
     uint64_t bytes;
-    uint64_t since_ns; /* the group has owed an answer since then; 0: it owes none */
+    uint64_t since_ns;    /* the group has owed an answer since then; 0: it owes none */
+    uint64_t arriving_ns; /* as in rpc_call */
     bool stalled;
 };
 
@@ -86,7 +88,8 @@ static bool is_stalled(const struct throttle *throttle, struct throttle_share *s
 {
     const uint64_t needed_ns = share->bytes / throttle->limit_bytes * THROTTLE_QUEUE_NS;
     const uint64_t stall_ns = MIN(STALL_MIN_NS + 2 * needed_ns, STALL_MAX_NS);
-    share->stalled |= share->since_ns != 0 && env_now_ns() > share->since_ns + stall_ns;
+    share->stalled |=
+        share->since_ns != 0 && env_now_ns() > MAX(share->since_ns, share->arriving_ns) + stall_ns;
     return share->stalled && !PLANT(NET_THROTTLE_HOGGED);
 }
 
@@ -145,6 +148,11 @@ bool throttle_enter(struct throttle_pass *pass, uint32_t group)
         admit(pass->throttle);
     }
     return pass->state == THROTTLE_INSIDE;
+}
+
+uint64_t *throttle_arriving_ns(const struct throttle_pass *pass)
+{
+    return pass->state == THROTTLE_INSIDE ? &pass->share->arriving_ns : NULL;
 }
 
 uint64_t throttle_wait(struct throttle_pass *pass, uint64_t deadline_ns)

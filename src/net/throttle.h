@@ -42,6 +42,8 @@ void throttle_init(struct throttle *throttle, uint64_t first_bytes);
 /* May an attempt go to the group now? If not, the pass has a place in the queue. Then call
  * throttle_wait, and ask again. throttle_leave follows in any case. */
 must_check bool throttle_enter(struct throttle_pass *pass, uint32_t group);
+/* For rpc_call.arriving_ns of an attempt that reads. It lives as long as the throttle. */
+uint64_t *throttle_arriving_ns(const struct throttle_pass *pass);
 /* Wait until the pass is inside, for a moment at most, and not beyond the deadline, if any. Returns
  * how many ns of its waiting went to bytes of others that have arrived. */
 may_yield uint64_t throttle_wait(struct throttle_pass *pass, uint64_t deadline_ns);

@@ -18,7 +18,8 @@
  *     again does so over a newer one (I6 in rpc.c).
  * V2. A server that works costs nothing but a timer: it is tried only while calls wait and none has
  *     been answered for WATCH_NS. Trying is to connect: requests that take long, and slow networks,
- *     are no reason to change the way.
+ *     are no reason to change the way. On a full link, a new connection may take too long. There
+ *     it is enough that bytes cross the old one (pulse.c).
  * V3. Each new connection takes the next relay. The last one may be cut off from the server, too.
  *
  * Not here. Which servers live: the guide's word (map/way.c). Servers reach each other directly or
@@ -145,10 +146,13 @@ int rpc_way_connect(struct rpc_peer *peer, struct conn **ret_conn)
 static may_yield void probe_fiber(void *arg)
 {
     struct rpc_peer *peer = arg;
+    const uint64_t began_ns = env_now_ns();
     bool reachable = is_reachable(peer);
     peer->way.probing = false;
     if (reachable || peer->way.heard || peer->way.relayed || !peer->conn)
         return;
+    if (peer->conn->flow.alive_ns >= began_ns)
+        return; /* V2 */
     relay_begins(peer);
     change_way(peer, true);
 }

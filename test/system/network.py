@@ -68,7 +68,7 @@ def unplug(machine, link, on):
 def slow_down(machine, mbit):
     """The machine's first link carries so many Mbit/s each way, and has a queue of 100 ms."""
     for name, device in (f"{PREFIX}-{machine + 1}", "eth0"), (f"{PREFIX}-0", f"v0-{machine}"):
-        if subprocess.run(["tc", "-n", name, "qdisc", "add", "dev", device, "root", "tbf", "rate", f"{mbit}mbit",
+        if subprocess.run(["tc", "-n", name, "qdisc", "replace", "dev", device, "root", "tbf", "rate", f"{mbit}mbit",
                            "burst", "32k", "latency", "100ms"], capture_output=True, check=False).returncode != 0:
             print("no token bucket filter in this kernel: skipped")
             sys.exit(SKIPPED)

@@ -1,7 +1,9 @@
 # SPDX-License-Identifier: MIT
 """A mount behind a link of 20 Mbit/s writes and reads twice as much as that carries in io_timeout.
-No call fails, a mount beside the server sees what was written, and nothing crosses the link twice."""
+No call fails, a mount beside the server sees what was written, and nothing crosses the link twice.
+Then the link has 3 Mbit/s, and a recall waits behind one read for longer than a lease."""
 import concurrent.futures
+import mmap
 import os
 import signal
 import tempfile
@@ -9,10 +11,10 @@ import time
 
 import cluster
 import network
-from cluster import CLAUDEFS, check, note, put, read, run
+from cluster import CLAUDEFS, check, note, put, read, run, wait_for
 
 SERVER, FAR = 0, 1
-MBIT, TIMEOUT = 20, 5
+MBIT, LEAST_MBIT, TIMEOUT = 20, 3, 5
 READERS, MIB = 12, 1 << 20
 DATA = os.urandom(2 * READERS * MIB)
 
@@ -58,6 +60,21 @@ def use(name, near, far):
     meter.judge(f"{READERS} readers")
 
 
+def recall_behind_read(name, near, far):
+    line = DATA[:8192]
+    network.slow_down(FAR, LEAST_MBIT)
+    with (open(os.open(f"{far}/down", os.O_RDONLY | os.O_DIRECT), "rb", buffering=0) as big,
+          open(f"{far}/note", "wb", buffering=0) as file, concurrent.futures.ThreadPoolExecutor(1) as pool):
+        file.write(line)
+        os.fsync(file.fileno())
+        meter = Meter(name)
+        reader = pool.submit(big.readinto, mmap.mmap(-1, MIB))
+        wait_for(lambda: meter.count() > meter.before + MIB // 32, TIMEOUT, "the read fills the link")
+        file.write(line)
+        check(read(f"{near}/note") == 2 * line, "the other mount sees what was written beside the read")
+        check(reader.result() == MIB, "what was read")
+
+
 def test():
     with network.network(2) as names:
         network.slow_down(FAR, MBIT)
@@ -71,6 +88,7 @@ def test():
             network.inside(names[SERVER], CLAUDEFS, "mount", server, near)
             network.inside(names[FAR], CLAUDEFS, "mount", server, far, "-o", f"io_timeout={TIMEOUT}s", "--pid-file", f"{folder}/far.pid")
             use(names[FAR], near, far)
+            recall_behind_read(names[FAR], near, far)
         finally:
             run("umount", "-l", far, ok=None)
             cluster.Cluster.end(f"{folder}/far.pid", signal.SIGQUIT)  # after a failure, its keeper would stay

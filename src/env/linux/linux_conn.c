@@ -379,7 +379,8 @@ void linux_conn_progress(struct conn *base, struct conn_progress *ret_progress)
 {
     struct linux_conn *conn = container_of(base, struct linux_conn, base);
     bool in_message = !conn->open || (conn->parser.header_have > 0 && !base->paused);
-    *ret_progress = (struct conn_progress){.unfinished = in_message || base->backlog_bytes > 0};
+    *ret_progress = (struct conn_progress){.unfinished = in_message || base->backlog_bytes > 0,
+                                           .receiving = in_message};
     linux_paths_progress(conn->fd, ret_progress);
 }
 

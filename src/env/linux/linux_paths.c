@@ -51,6 +51,7 @@ static void mptcp_progress(int fd, const struct mptcp_info *info, struct conn_pr
         struct tcp_info path = {0};
         memcpy(&path, (const uint8_t *)all.paths + i * all.head.size_user, all.head.size_user);
         progress->bytes += path.tcpi_bytes_received + path.tcpi_bytes_acked;
+        progress->received_bytes += path.tcpi_bytes_received;
         silent_ms = MIN(silent_ms, path.tcpi_last_ack_recv);
         has_room = has_room || path.tcpi_snd_wnd >= path.tcpi_snd_mss;
         untried = untried || (path.tcpi_unacked == 0 && path.tcpi_notsent_bytes == 0);
@@ -72,6 +73,7 @@ void linux_paths_progress(int fd, struct conn_progress *progress)
     }
     (void)getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &bytes); /* else: no progress */
     progress->bytes = info.tcpi_bytes_received + info.tcpi_bytes_acked;
+    progress->received_bytes = info.tcpi_bytes_received;
     /* Nothing leaves through an interface that is down. A peer without room has a small window. */
     bool stuck = info.tcpi_notsent_bytes > 0 && info.tcpi_snd_wnd >= info.tcpi_snd_mss;
     if (info.tcpi_unacked > 0 || stuck)

@@ -34,10 +34,11 @@ struct sim_link;
 struct sim_conn {
     struct conn base;
     struct sim_end *end;
-    bool waits;           /* the next message, for room */
-    bool room;            /* there is, for the next message */
-    uint64_t taken_bytes; /* by the other end, as its host has confirmed */
-    uint64_t sent_ns;     /* the last message */
+    bool waits;              /* the next message, for room */
+    bool room;               /* there is, for the next message */
+    uint64_t taken_bytes;    /* by the other end, as its host has confirmed */
+    uint64_t received_bytes; /* in whole messages */
+    uint64_t sent_ns;        /* the last message */
 };
 
 enum end_state {
@@ -72,8 +73,9 @@ struct sim_link {
 struct sim_packet {
     struct list link;
     uint64_t due_ns;
-    bool reset; /* end of the connection, no data */
-    bool local; /* made by the host itself: crosses no path */
+    uint64_t wire_ns; /* from its first byte to its last */
+    bool reset;       /* end of the connection, no data */
+    bool local;       /* made by the host itself: crosses no path */
     uint32_t head_bytes;
     uint64_t bytes;
     struct buf *payload;
@@ -201,10 +203,13 @@ static void packet_post(struct sim *sim, struct sim_end *to, struct sim_packet *
     const bool far = is_far(to->link->ends[0].node, to->link->ends[1].node);
     const uint64_t rate = far ? sim->net.far_bytes_per_us : sim->net.bytes_per_us;
     uint64_t wire_ns = rate ? packet->bytes * NS_PER_US / rate : 0;
+    if (far && sim->net.far_bytes_per_ms)
+        wire_ns = packet->bytes * NS_PER_MS / sim->net.far_bytes_per_ms;
     uint64_t start_ns =
         MAX(sim->now_ns + delay_ns(sim) + (far ? sim->net.far_ns : 0), to->due_last_ns);
     to->due_last_ns = start_ns + wire_ns;
     packet->due_ns = to->due_last_ns;
+    packet->wire_ns = wire_ns;
     list_push_back(&to->inbox, &packet->link);
     arrival_plan(sim, to);
 }
@@ -299,6 +304,7 @@ static void deliver(struct sim *sim, struct sim_end *end, struct sim_packet *pac
     struct reactor_scope before = sim_node_begin(node);
     struct msg *msg;
     conn->room = false;
+    conn->received_bytes += packet->bytes;
     int error = room < 0 ? room : packet_to_msg(packet, &msg);
     if (!error)
         conn_deliver(&conn->base, msg);
@@ -603,15 +609,25 @@ void sim_conn_resume(struct conn *base)
     arrival_plan(conn->end->node->sim, conn->end);
 }
 
-/* Messages arrive whole here, so the peer never owes us a part of one. */
+/* No peer stops within a message here. So a part of one does not count as unfinished. */
 void sim_conn_progress(struct conn *base, struct conn_progress *ret_progress)
 {
     struct sim_conn *conn = container_of(base, struct sim_conn, base);
-    const struct sim_link *link = conn->end->link;
-    *ret_progress =
-        (struct conn_progress){.unfinished = base->backlog_bytes > 0, .bytes = conn->taken_bytes};
+    struct sim_end *end = conn->end;
+    const struct sim_link *link = end->link;
+    const uint64_t now_ns = end->node->sim->now_ns;
+    uint64_t part = 0; /* of the next message */
+    if (!list_empty(&end->inbox) && hears(end->node, other(end)->node, link->net)) {
+        const struct sim_packet *next = list_first(&end->inbox, struct sim_packet, link);
+        const uint64_t left_ns = next->due_ns - MIN(now_ns, next->due_ns);
+        part = left_ns < next->wire_ns ? next->bytes - next->bytes * left_ns / next->wire_ns : 0;
+    }
+    *ret_progress = (struct conn_progress){.unfinished = base->backlog_bytes > 0,
+                                           .receiving = part > 0,
+                                           .bytes = conn->taken_bytes,
+                                           .received_bytes = conn->received_bytes + part};
     if (link->loss.heap_index && (base->backlog_bytes > 0 || conn->sent_ns >= link->cut_ns))
-        ret_progress->silent_ns = MAX(conn->end->node->sim->now_ns - link->cut_ns, 1ull);
+        ret_progress->silent_ns = MAX(now_ns - link->cut_ns, 1ull);
 }
 
 /* ---- failures ----------------------------------------------------------------------------- */

@@ -1,0 +1,224 @@
+/* SPDX-License-Identifier: MIT */
+/* Goal: a mount behind a full link is not fenced, and a silent one is (net/pulse.c).
+ * Method: a far mount has a link of 2 Mbit/s. It adds bytes to a note, and keeps them back. A piece
+ * of 1 MiB of another file fills its link meanwhile, in one direction. A near mount looks at the
+ * note, and must see all of it. In one scene, the link's delay grows until no connection can be
+ * made. In others the far mount stops or dies, or it hangs in the recall while it uses a fast link.
+ * Then the near mount must not wait much longer than a lease.
+ * In the last scene, eight programs of a new mount begin to read at once. Nothing is sent twice.
+ * Virtual time; arguments: seeds. */
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#include "client/client_internal.h"
+#include "cluster.h"
+#include "env/gather.h"
+#include "plain_file.h"
+
+enum { PART = 8192, BIG = (1 << 20) + 4096 }; /* such a write is not kept back */
+enum { SLOW = 250, SLOWEST = 110 };           /* bytes a ms; then a piece outlasts a server's op */
+enum { READERS = 8 };
+#define LAG_NS    (600 * NS_PER_MS)
+#define MOMENT_NS (10 * NS_PER_MS)
+#define FULL_NS   NS_PER_S           /* by then the server has had signs */
+#define FENCED_NS (1600 * NS_PER_MS) /* a lease, its margin, and a fence */
+
+enum fate { LIVES, LAGS, CROWDS, STOPS, DIES, HANGS };
+
+static const struct scene {
+    uint64_t bytes_per_ms; /* 0: the link is fast */
+    bool writes;
+    enum fate fate;
+} scenes[] = {
+    {SLOW, false, LIVES}, {SLOW, true, LIVES},   {SLOWEST, false, LIVES}, {SLOWEST, true, LIVES},
+    {SLOW, false, LAGS},  {SLOW, false, STOPS},  {SLOW, true, DIES},      {0, false, HANGS},
+    {0, true, HANGS},     {SLOW, false, CROWDS},
+};
+
+struct run {
+    struct cluster cluster;
+    const struct scene *scene;
+    struct client *far;
+    struct client_file *note, *big; /* the far mount's */
+    uint64_t note_ino;
+    uint64_t seen_bytes;
+    uint64_t waited_ns;
+    bool looked;
+    bool filled;
+    const char *failed;
+    int error;
+    bool done;
+};
+
+static const struct client_cred root = {.checked = true};
+
+static void write_some(struct run *run, struct client_file *file, uint64_t offset, uint32_t bytes)
+{
+    struct buf *buf = buf_new(bytes);
+    memset(buf->data, 'a', bytes);
+    CHECK(client_write(file, offset, (struct buf_slice){buf, 0, bytes}));
+    buf_put(buf);
+}
+
+static void make_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct map_client *map;
+    const struct client_place note = {CFS_ROOT_INO, slice_of("note", 4)};
+    const struct client_place big = {CFS_ROOT_INO, slice_of("big", 3)};
+    run->far = cluster_client(&run->cluster, &map);
+    CHECK(client_create(run->far, &root, &note, S_IFREG | 0644, true, &run->note));
+    CHECK(client_create(run->far, &root, &big, S_IFREG | 0644, true, &run->big));
+    if (!run->failed) {
+        run->note_ino = client_file_ino(run->note);
+        write_some(run, run->big, 0, BIG);
+    }
+    run->done = true;
+}
+
+static void fill_fiber(void *arg)
+{
+    struct run *run = arg;
+    do {
+        struct client_data data = {0};
+        if (run->scene->writes)
+            write_some(run, run->big, 0, BIG);
+        else
+            CHECK(client_read(run->big, 0, MIB, &data));
+        client_data_fini(&data);
+    } while (run->scene->fate == HANGS && !run->looked && !run->failed);
+    run->filled = true;
+}
+
+static may_yield void hang(void *context, uint64_t ino, struct slice name, bool pages)
+{
+    const struct run *run = context;
+    while (ino == run->note_ino && !run->looked)
+        fiber_sleep(MOMENT_NS);
+}
+
+static void write_fiber(void *arg)
+{
+    struct run *run = arg;
+    while (!behind_is_plenty(run->far))
+        fiber_sleep(MOMENT_NS);
+    write_some(run, run->big, 0, 1); /* both leases are new */
+    write_some(run, run->note, 0, PART);
+    CHECK(client_fsync(run->big));
+    CHECK(client_fsync(run->note));
+    if (run->scene->fate == HANGS)
+        client_on_forget(run->far, hang, run);
+    fiber_spawn("fill", fill_fiber, run);
+    fiber_sleep(MOMENT_NS);
+    write_some(run, run->note, PART, PART);
+    EXPECT(run->note->inode->behind.end != 0 && !run->filled);
+    run->done = true;
+}
+
+static void look_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct map_client *map;
+    struct wire_attr attr = {0};
+    const uint64_t began_ns = env_now_ns();
+    CHECK(client_getattr(cluster_client(&run->cluster, &map), &root, run->note_ino, &attr));
+    run->seen_bytes = attr.size;
+    run->waited_ns = env_now_ns() - began_ns;
+    run->looked = run->done = true;
+}
+
+static void set_link(struct sim *sim, uint64_t bytes_per_ms, uint64_t delay_ns)
+{
+    struct sim_net_config config = *sim_net_config(sim);
+    config.far_ns = delay_ns;
+    config.far_bytes_per_us = 100;
+    config.far_bytes_per_ms = bytes_per_ms;
+    sim_net_configure(sim, &config);
+}
+
+static void play(struct run *run)
+{
+    const enum fate fate = run->scene->fate;
+    const bool lives = fate == LIVES || fate == LAGS;
+    struct sim *sim = run->cluster.sim;
+    struct sim_node *far = cluster_host(&run->cluster, 1), *near = cluster_host(&run->cluster, 2);
+    sim_node_set_site(far, 1);
+    set_link(sim, 0, MOMENT_NS);
+    RUN_ON(far, make_fiber);
+    sim_run_for(sim, 15 * NS_PER_S); /* the primary knows all open files by now */
+    set_link(sim, run->scene->bytes_per_ms, MOMENT_NS);
+    RUN_ON(far, write_fiber);
+    sim_run_for(sim, lives ? 0 : FULL_NS);
+    if (fate == LAGS)
+        set_link(sim, run->scene->bytes_per_ms, LAG_NS);
+    if (fate == STOPS)
+        sim_pause(far, true);
+    if (fate == DIES)
+        sim_node_power_off(far);
+    RUN_ON(near, look_fiber);
+    if (!lives) {
+        EXPECT(run->waited_ns > META_LEASE_NS && run->waited_ns < FENCED_NS);
+        return;
+    }
+    EXPECT(run->seen_bytes == 2 * PART);
+    EXPECT(run->waited_ns > 2 * FENCED_NS);
+    EXPECT(cluster_run_until_set(sim, &run->filled, CLIENT_IO_TIMEOUT_NS));
+    EXPECT(run->far->fenced_ns == 0);
+}
+
+static void make_many_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct map_client *map;
+    struct client *client = cluster_client(&run->cluster, &map);
+    for (uint32_t i = 0; i < READERS; i++)
+        CHECK(plain_file_make(client, i, MIB));
+    client_flush_all(client);
+    run->done = true;
+}
+
+static may_yield int read_one(void *client, uint32_t index)
+{
+    return plain_file_check(client, index, MIB);
+}
+
+static void crowd_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct map_client *map;
+    struct client *client = cluster_client(&run->cluster, &map);
+    const uint64_t began_ns = env_now_ns(), needed_ns = READERS * MIB / SLOW * NS_PER_MS;
+    CHECK(gather_each(READERS, (struct gather_width){"reader", READERS}, read_one, client));
+    EXPECT(env_now_ns() > began_ns + needed_ns && env_now_ns() < began_ns + needed_ns * 11 / 10);
+    run->done = true;
+}
+
+static void play_crowd(struct run *run)
+{
+    struct sim_node *far = cluster_host(&run->cluster, 1);
+    sim_node_set_site(far, 1);
+    set_link(run->cluster.sim, SLOW, MOMENT_NS);
+    RUN_ON(cluster_host(&run->cluster, 2), make_many_fiber);
+    RUN_ON(far, crowd_fiber);
+}
+
+static bool run_seed(uint64_t seed, bool asked)
+{
+    (void)asked;
+    struct run *run = calloc(1, sizeof *run);
+    run->scene = &scenes[(seed - 1) % ARRAY_COUNT(scenes)];
+    cluster_start(&run->cluster, seed, 1, 1);
+    if (run->scene->fate == CROWDS)
+        play_crowd(run);
+    else
+        play(run);
+    const bool passed = cluster_test_end(&run->cluster, seed, run->failed, run->error);
+    free(run);
+    return passed;
+}
+
+int main(int argc, char **argv)
+{
+    return cluster_test_main(argc, argv, ARRAY_COUNT(scenes), run_seed);
+}
