@@ -2,7 +2,9 @@
 # SPDX-License-Identifier: MIT
 """A mount makes its visits by a place of its own (front/fuse/place.c). They need no place of a user, and keep none busy."""
 import contextlib
+import ctypes
 import os
+import select
 import shutil
 import signal
 import subprocess
@@ -10,9 +12,9 @@ import sys
 import time
 
 import cluster
-from appending import stalled
+from appending import STALL_S, stalled
 from cluster import CLAUDEFS, Cluster, check, note, outcome, put, run, start_ticks, wait_for
-from forks import end, start, state
+from forks import end, start, state, stopped
 from own_mounts import NOBODY, home_of_user
 
 USER = 65534
@@ -162,6 +164,50 @@ def next_daemon(demo, name):
     wait_for(lambda: not start_ticks(daemon), 20, "the end of the daemon", step=0.001)
 
 
+def has_message(notifier):
+    """Does one wait in its socket?"""
+    pidfd_getfd, its_socket = 438, 3
+    process = os.pidfd_open(notifier)
+    fd = ctypes.CDLL(None).syscall(pidfd_getfd, process, its_socket, 0)
+    waits = bool(select.select([fd], [], [], 0)[0])
+    os.close(fd)
+    os.close(process)
+    return waits
+
+
+def ends_with_umount(top, device):
+    run("umount", "--no-canonicalize", "--lazy", top)
+    wait_for(lambda: not os.path.exists(f"/sys/class/bdi/0:{os.minor(device)}"), 10, f"{top}: the end of the file system")
+
+
+def end_beside_visit(demo, mount, name):
+    """A visit waits for a server, and its program has been killed (V7 in front/fuse/visit.c)."""
+    with mount(demo, name) as top, contextlib.ExitStack() as outage:
+        notifier = cluster.child(cluster.child(demo.keeper_pid(name)))
+        put(f"{demo.mnt}/{name}", bytes(100))
+        fd = os.open(f"{top}/{name}", os.O_RDWR)
+        device = os.fstat(fd).st_dev
+        os.truncate(f"{demo.mnt}/{name}", 1)
+        with stopped(notifier):
+            seeker = start(lambda: os.lseek(fd, 0, os.SEEK_END))
+            wait_for(lambda: has_message(notifier), 20, "a visit", step=0.001)
+            os.close(fd)
+            outage.enter_context(stopped(demo.pid(1)))
+        os.kill(seeker, signal.SIGKILL)
+        os.waitpid(seeker, 0)
+        ends_with_umount(top, device)
+
+
+def end_after_next_daemon(demo, top, name):
+    """It does not go to the lobby in an outage."""
+    device = os.stat(top).st_dev
+    with stopped(demo.pid(1)):
+        next_daemon(demo, name)
+        os.stat(top)  # the daemon gives its last attributes
+        time.sleep(STALL_S)
+        ends_with_umount(top, device)
+
+
 def test():
     if not cluster.kernel_is_from(5, 15):
         print("Linux mounts no device again: skipped")
@@ -179,6 +225,7 @@ def test():
             next_daemon(demo, "gone")
             looks(demo, top, "gone")
         wait_for(lambda: not start_ticks(keeper), 5, "the end of a detached mount")
+        end_beside_visit(demo, root_mount, "silent")
         if not home_of_user(demo) or subprocess.run([*NOBODY, "unshare", "--user", "--mount", "true"], check=False).returncode != 0:
             note("users cannot mount or make namespaces here: not tried")
             return
@@ -188,6 +235,8 @@ def test():
             if cluster.kernel_is_from(6, 10):
                 next_daemon(demo, "his")
                 looks(demo, top, "his")
+            end_after_next_daemon(demo, top, "his")
+        end_beside_visit(demo, user_mount, "quiet")
 
 
 cluster.own_mount_table()

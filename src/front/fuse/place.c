@@ -26,7 +26,8 @@
  *
  * Crash. The place ends with the notifier. The next one makes its own.
  *
- * Limits. The first way waits while sync(2) works on the mount. That is why we keep a place. */
+ * Limits. The first way waits while sync(2) works on the mount. That is why we keep a place.
+ * No signal ends that wait, and the thread has the device meanwhile. */
 #include "front/fuse/place.h"
 
 #include <fcntl.h>

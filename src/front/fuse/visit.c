@@ -40,6 +40,8 @@
  *     root's lock only if the kernel lacks the lobby. The kernel keeps it while a visit by a name
  *     is under way, and for as long as the notifier has a place of its own (place.c).
  * V6. The visits of an inode have different names. Linux would merge their lookups.
+ * V7. A visit keeps the file system alive after an unmount. So one that nobody waits for does not
+ *     wait long for servers. It is *given up* then. Nobody joins it, and V2 does not count it.
  *
  * Crash. The next daemon has another secret, so it refuses both requests, and the lock is free.
  *
@@ -61,6 +63,7 @@
 #define LOBBY_VALID_S (1u << 30)
 #define ROOT_AGAIN_NS (10 * NS_PER_S)
 #define RETURN_NS     NS_PER_S /* V4 */
+#define ALONE_NS      NS_PER_S /* V7 */
 
 enum { NAME_BYTES = 96 };
 
@@ -90,6 +93,7 @@ struct fuse_visit {
     bool arrived;  /* its last request has come */
     bool withheld; /* the look came, but the size was one that it may not bring */
     bool ended;
+    bool is_given_up; /* V7 */
     bool is_nameless;
     uint64_t set;                   /* the node that is to get a SETATTR; or 0 */
     const struct client_file *file; /* of a READ, while that waits for the visit (short_read.c) */
@@ -220,7 +224,8 @@ static struct fuse_visit *waiter_of(struct fuse_front *front, uint64_t ino, enum
 {
     struct fuse_visit *visit;
     list_for_each (visit, &front->visits, link) {
-        if (visit->ino == ino && visit->purpose == purpose && !visit->arrived)
+        if (visit->ino == ino && visit->purpose == purpose && !visit->arrived &&
+            !visit->is_given_up)
             return visit;
     }
     return NULL;
@@ -475,16 +480,24 @@ static may_yield void enter_lobby(struct fuse_front *front)
     put(visit);
 }
 
+/* In an outage, the client gives the root's last attributes. It has no last answer for an ACL. */
+static may_yield bool root_answers(struct client *client)
+{
+    const struct client_cred cred = {.uid = geteuid(), .gid = getegid(), .checked = true};
+    struct wire_attr attr;
+    return client_listxattr(client, &cred, client_root(client), &(struct client_bytes){0}) !=
+               -EIO &&
+           client_getattr(client, &cred, client_root(client), &attr) == 0;
+}
+
 /* The way to the lobby needs the rights of the root. A visit that waited for them in an outage
  * would keep the file system from its end. */
 static may_yield void resume_fiber(void *arg)
 {
     struct fuse_front *front = arg;
-    const struct client_cred cred = {.uid = geteuid(), .gid = getegid(), .checked = true};
-    struct wire_attr attr;
     if (!fuse_notifier_place(&front->notifier))
         return;
-    while (client_getattr(front->client, &cred, client_root(front->client), &attr) < 0)
+    while (!root_answers(front->client))
         fiber_sleep(ROOT_AGAIN_NS);
     enter_lobby(front);
 }
@@ -547,12 +560,43 @@ int fuse_visit_reply_lobby(struct fuse_request *request)
     return fuse_reply(request, &entry, sizeof entry);
 }
 
+struct asking {
+    struct timer timer;
+    struct fuse_request *request;
+    struct fuse_visit *visit;
+};
+
+static void asking_due(struct timer *timer)
+{
+    enum { OWN_REFS = 2 }; /* of its call, and of its request */
+    struct asking *asking = container_of(timer, struct asking, timer);
+    asking->visit->is_given_up = asking->visit->refs <= OWN_REFS;
+    if (asking->visit->is_given_up)
+        client_patience_drop(asking->request->front->client, &asking->request->patience);
+    else
+        timer_arm(timer, env_now_ns() + ALONE_NS);
+}
+
+/* V7. The caller has a reference. */
+static may_yield int ask_attr(struct fuse_request *request, struct fuse_visit *visit,
+                              struct wire_attr *ret_attr)
+{
+    struct asking asking = {.request = request, .visit = visit};
+    if (visit->is_given_up)
+        return -ERR_CANCELED;
+    timer_init(&asking.timer, asking_due);
+    timer_arm(&asking.timer, env_now_ns() + ALONE_NS);
+    const int result = client_getattr(request->front->client, &request->cred, visit->ino, ret_attr);
+    timer_cancel(&asking.timer);
+    return result;
+}
+
 static may_yield int look_up_dir(struct fuse_request *request, struct fuse_visit *visit)
 {
     struct wire_attr attr;
     const uint64_t node = visit->dir;
     visit->refs++;
-    int result = client_getattr(request->front->client, &request->cred, visit->ino, &attr);
+    int result = ask_attr(request, visit, &attr);
     if (visit->users == 0) /* the kernel may have forgotten the node */
         result = -ERR_CANCELED;
     visit->arrived = result == 0;
@@ -597,7 +641,7 @@ int fuse_visit_lookup(struct fuse_request *request, struct fuse_visit *visit)
         return look_up_for_read(request, visit);
     struct wire_attr attr;
     visit->refs++;
-    int result = client_getattr(request->front->client, &request->cred, visit->ino, &attr);
+    int result = ask_attr(request, visit, &attr);
     if (result == 0 && !takes_lock(visit) && visit->users > 0)
         fuse_visit_awaits_drops(request->front, visit->ino);
     const bool tells = result == 0 && !takes_lock(visit) && visit->users > 0 &&
