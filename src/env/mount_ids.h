@@ -2,8 +2,8 @@
 #ifndef CFS_ENV_MOUNT_IDS_H
 #define CFS_ENV_MOUNT_IDS_H
 
-/* By which numbers idmapped mounts show users and groups. Asking touches no mount. The calls block.
- * They need no reactor, so any thread may make them. */
+/* The numbers of mounts, and by which numbers idmapped ones show users and groups. Asking touches
+ * no mount. The calls block. They need no reactor, so any thread may make them. */
 
 #include "base/defs.h"
 
@@ -26,5 +26,10 @@ struct mount_ranges {
  * Else 0, or -errno of open(2) or listmount(2). Source: statmount(2). */
 must_check int mount_ids_read(uint32_t thread, uint32_t device, struct mount_ranges *users,
                               struct mount_ranges *groups);
+
+/* The number of the descriptor's mount. No other mount ever gets it. 0: Linux is older than 6.8. */
+uint64_t mount_unique_id(int fd);
+/* Is that mount in this thread's namespace? False also if Linux does not tell. */
+bool mount_is_attached(uint64_t unique_id);
 
 #endif

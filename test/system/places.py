@@ -19,6 +19,7 @@ from own_mounts import NOBODY, home_of_user
 
 USER = 65534
 ROUNDS = 150
+CLONE_NEWNS = 0x20000
 
 
 def root_mount(demo, name):
@@ -208,6 +209,16 @@ def end_after_next_daemon(demo, top, name):
         ends_with_umount(top, device)
 
 
+def proc_is_idle(demo):
+    """As in a chroot."""
+    def work():
+        check(ctypes.CDLL(None).unshare(CLONE_NEWNS) == 0, "unshare")
+        run("mount", "-t", "proc", "proc", "/proc")
+        with root_mount(demo, "chroot"):
+            run("umount", "/proc")
+    end(start(work), "umount of /proc beside a mount")
+
+
 def test():
     if not cluster.kernel_is_from(5, 15):
         print("Linux mounts no device again: skipped")
@@ -226,6 +237,7 @@ def test():
             looks(demo, top, "gone")
         wait_for(lambda: not start_ticks(keeper), 5, "the end of a detached mount")
         end_beside_visit(demo, root_mount, "silent")
+        proc_is_idle(demo)
         if not home_of_user(demo) or subprocess.run([*NOBODY, "unshare", "--user", "--mount", "true"], check=False).returncode != 0:
             note("users cannot mount or make namespaces here: not tried")
             return

@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/ioctl.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "env/small_file.h"
@@ -118,4 +119,21 @@ int mount_ids_read(uint32_t thread, uint32_t device, struct mount_ranges *users,
         }
     }
     return result;
+}
+
+uint64_t mount_unique_id(int fd)
+{
+    enum { WANT_UNIQUE_ID = 0x4000 }; /* STATX_MNT_ID_UNIQUE */
+    struct statx status;
+    uint64_t id = 0;
+    if (statx(fd, "", AT_EMPTY_PATH | AT_STATX_DONT_SYNC, WANT_UNIQUE_ID, &status) == 0 &&
+        (status.stx_mask & WANT_UNIQUE_ID))
+        id = status.stx_mnt_id;
+    return id;
+}
+
+bool mount_is_attached(uint64_t unique_id)
+{
+    struct answer answer;
+    return unique_id != 0 && ask(0, unique_id, WANT_DEVICE, &answer);
 }

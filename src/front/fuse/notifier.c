@@ -158,7 +158,7 @@ static may_yield int64_t watch_store(struct job *job)
 
 static int64_t do_make_place(void *arg)
 {
-    const struct job *job = arg;
+    struct job *job = arg;
     return fuse_place_make(&job->place, job->message.device_number);
 }
 

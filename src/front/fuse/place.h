@@ -15,6 +15,7 @@ struct fuse_shelf {
 struct fuse_place {
     const char *mountpoint;
     int device;              /* in the table of the process's first thread */
+    uint64_t other_id;       /* of the place that was found when this one was made; or 0 */
     struct fuse_shelf root;  /* O_PATH */
     struct fuse_shelf lobby; /* O_PATH */
     struct fuse_shelf users; /* the user namespace that has made the root, if one was needed */
@@ -26,7 +27,7 @@ must_check int fuse_place_init(struct fuse_place *place, const char *mountpoint,
 
 /* Make the place. number: the mount's minor device number. False: this process has no way to.
  * The calling thread has the device no more afterwards. */
-must_check bool fuse_place_make(const struct fuse_place *place, uint32_t number);
+must_check bool fuse_place_make(struct fuse_place *place, uint32_t number);
 /* Wait until the table of mounts has no other place of the mount. Then give this one up. */
 void fuse_place_keep(const struct fuse_place *place, uint32_t number);
 
