@@ -192,13 +192,13 @@ struct client_inode {
     struct client_dirty *dirty;
     uint32_t dirty_count;
     uint32_t dirty_room;
-    bool lingers;          /* closed, and dirty */
-    uint32_t unsettled;    /* requests of an earlier process that write here (kept.c) */
-    bool restored;         /* open since an earlier process: who knows what an adapter has of it? */
-    uint32_t unregistered; /* of its files (V5 in delegated.c) */
-    uint64_t lease_step;   /* the step that took its write lease, */
-    bool unplaced;         /* whose answer says what attr.place is */
-    bool unwritten;        /* nobody had the write lease when attr was the truth */
+    bool lingers;       /* closed, and dirty */
+    uint32_t unsettled; /* requests of an earlier process that write here (kept.c) */
+    bool restored;      /* open since an earlier process: who knows what an adapter has of it? */
+    struct list unregistered; /* such files (V5 in delegated.c) */
+    uint64_t lease_step;      /* the step that took its write lease, */
+    bool unplaced;            /* whose answer says what attr.place is */
+    bool unwritten;           /* nobody had the write lease when attr was the truth */
     bool lost;
     bool passed; /* there may be a pass for it (pass.c) */
 };
@@ -250,7 +250,8 @@ may_yield void client_serve_recall(void *context, struct rpc_request *request);
 uint32_t client_access(const struct client_cred *cred); /* what an open asks for, as flags */
 
 struct client_file {
-    struct list link; /* in client->files */
+    struct list link;              /* in client->files */
+    struct list unregistered_link; /* in inode->unregistered, or in none */
     struct client *client;
     struct client_inode *inode;
     uint64_t open_id;

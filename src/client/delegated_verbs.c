@@ -103,7 +103,8 @@ static struct image_inode *victim_of(const struct verb *verb, const struct image
     struct image_inode *inode = image_ours(verb->all, name->ino);
     const struct client_inode *open = client_inode_find(verb->client, name->ino);
     if (!inode || inode->writer || inode->home->group != verb->group ||
-        inode->attr.volume != verb->inode->attr.volume || (open && open->unregistered > 0)) /* V5 */
+        inode->attr.volume != verb->inode->attr.volume ||
+        (open && !list_empty(&open->unregistered))) /* V5 */
         return NULL;
     return image_is_dir(inode) && inode->home->passing ? NULL : inode;
 }

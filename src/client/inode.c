@@ -40,6 +40,7 @@ struct client_inode *client_inode_take(struct client *client, uint64_t ino)
         list_init(&inode->lazy.link);
         list_init(&inode->lazy.turn);
         list_init(&inode->changed_link);
+        list_init(&inode->unregistered);
         htable_insert(&client->inodes, &inode->node, hash_u64(ino));
     }
     return client_inode_get(inode);

@@ -78,7 +78,9 @@ struct client_file *client_file_new(struct client_inode *inode, const struct met
     file->access = answer->req.flags & ACCESS;
     file->name_leased = answer->rep.attr.flags & ATTR_NAME_LEASED;
     file->unregistered = answer->is_local;
-    inode->unregistered += file->unregistered;
+    list_init(&file->unregistered_link);
+    if (file->unregistered)
+        list_push_back(&inode->unregistered, &file->unregistered_link);
     inode->unplaced |= file->unregistered;
     file_place(file, answer);
     list_push_back(&file->client->files, &file->link);
@@ -96,7 +98,8 @@ struct client_file *client_file_new(struct client_inode *inode, const struct met
 
 void client_file_inherit(struct client_file *file)
 {
-    file->inode->unregistered += !file->unregistered;
+    if (!file->unregistered)
+        list_push_back(&file->inode->unregistered, &file->unregistered_link);
     file->unregistered = file->inherited = file->lost = true;
 }
 
@@ -351,7 +354,7 @@ static may_yield void free_file(void *arg)
     (void)await_calls(file, 0); /* nobody holds it, or this fiber has no patience that could end */
     list_remove(&file->link);
     client->stats.open_files--;
-    inode->unregistered -= file->unregistered;
+    list_remove(&file->unregistered_link);
     if (!file->unregistered || file->inherited)
         client_closed_add(client, inode->ino, file->open_id);
     mem_free(file);
@@ -484,7 +487,7 @@ static may_yield void register_again(struct client_file *file)
     else
         file_place_by_map(file); /* not again before the next change */
     /* The check may wait for a request for a lock, and that for this file (V9 in delegated.c). */
-    file->inode->unregistered -= file->unregistered;
+    list_remove(&file->unregistered_link);
     file->unregistered = false;
     waitq_wake_all(&file->inode->held.wait);
     client_locks_check(file);
@@ -526,15 +529,24 @@ int client_file_register(struct client_file *file)
     return waited ? 0 : -EIO;
 }
 
+static bool is_to_hand_over(const struct client_file *file, uint32_t group)
+{
+    return file->unregistered && file_group(file)->id == group &&
+           !delegated_is_ours(file->client, file->inode->ino);
+}
+
 static struct client_file *find_unregistered(struct client *client, uint32_t group, uint64_t ino)
 {
     const struct client_inode *inode = client_inode_find(client, ino);
     struct client_file *file;
-    if (ino != 0 && (!inode || inode->unregistered == 0))
-        return NULL;
+    if (ino != 0) { /* each close of a job may ask, so there is no walk over all files */
+        if (!inode || list_empty(&inode->unregistered))
+            return NULL;
+        file = list_first(&inode->unregistered, struct client_file, unregistered_link);
+        return is_to_hand_over(file, group) ? file : NULL;
+    }
     list_for_each (file, &client->files, link) {
-        if (file->unregistered && file_group(file)->id == group &&
-            (ino == 0 || file->inode == inode) && !delegated_is_ours(client, file->inode->ino))
+        if (is_to_hand_over(file, group))
             return file;
     }
     return NULL;

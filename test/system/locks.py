@@ -680,7 +680,7 @@ def test_next_job(paths, rounds=300):
         os.close(fds[1])
 
 
-def test_large_job(tops, files=10000):
+def test_large_job(tops, daemon, files=10000):
     """The kernel tells of the last closes of a job that has ended only 128 at a time."""
     os.mkdir(tops[0])
     fd, job = os.open(f"{tops[1]}/lock", os.O_CREAT), os.fork()
@@ -694,7 +694,11 @@ def test_large_job(tops, files=10000):
         finally:
             os._exit(1)
     same(os.waitpid(job, 0)[1], 0, "the job")
+    before = cluster.cpu_ns(daemon)
     same(cluster.error_of(lambda: fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)), 0, "the lock after a job with many files")
+    each = (cluster.cpu_ns(daemon) - before) / files / 1000
+    note(f"a close of a large job: {each:.0f} us of CPU time")
+    check(each < 150, f"a close takes {each:.0f} us of CPU time: it may walk over all open files")
     os.close(fd)
 
 
@@ -723,7 +727,7 @@ def test():
         test_exec_closes(demo)
         test_exec_writes(demo, other)
         test_next_job([f"{top}/job" for top in both])
-        test_large_job([f"{top}/large" for top in both])
+        test_large_job([f"{top}/large" for top in both], demo.mount_pid())
         test_deadlock(both)
         for place in (0, 100000):  # in the metadata, and in objects
             test_count([f"{top}/count{place}" for top in both], place)
