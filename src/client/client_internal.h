@@ -61,7 +61,7 @@ struct client {
     struct list files;     /* all struct client_file */
     struct list droppable; /* struct client_change */
     struct waitq dropped_ended;
-    uint64_t denied_ns[CLIENT_RECALLS]; /* when client_is_in_use has last said no, by inode */
+    uint64_t denied_ns[CLIENT_RECALLS]; /* when client_check_use has last said no, by inode */
     struct client_closed closed;
     struct client_accesses accesses;
     struct client_pasts pasts;
@@ -164,6 +164,7 @@ struct client_inode {
     uint32_t running_files;  /* open with META_EXECS */
     uint32_t busy_files;     /* open with META_WRITES and META_BY_PROGRAM */
     uint32_t opens_to_write, opens_to_run; /* under way */
+    struct client_heard heard;
     struct client_held held;
     struct client_behind behind;
     uint32_t small_writes;         /* since it was opened */
@@ -284,9 +285,9 @@ struct client_file *client_file_new(struct client_inode *inode, const struct met
 may_yield must_check int client_file_confirm(struct client_file *file,
                                              const struct client_cred *cred,
                                              const struct meta_call *answer);
-/* With runs: does a program of this client run the file? Else: has one opened it for writing?
- * It waits for opens that are under way, and for closes that the adapter has not heard of. */
-may_yield bool client_is_in_use(struct client *client, uint64_t ino, bool runs);
+/* Answer RECALL_IF_RUNS or RECALL_IF_WRITES. It waits for opens that are under way, and for closes
+ * that the adapter has not heard of. */
+may_yield int client_check_use(struct client *client, const struct wire_recall_req *req);
 /* Register the files that the image has opened and no longer answers for: those of an inode, or
  * with ino 0 of the group. False: the caller's patience has ended. */
 may_yield bool client_files_hand_over(struct client *client, uint32_t group, uint64_t ino,

@@ -3,31 +3,39 @@
  *
  * Problem. A lock of flock(2) or F_OFD_SETLK ends with the last close of its file. Linux tells of
  * that close only after the program has gone on. So a job could end, and the next one be refused
- * the lock.
+ * the lock. A job may have thousands of files, so the delay may be seconds.
  *
  * Way. Before a refusal stands, the server asks the holder's client. So it does before F_GETLK
  * reports a lock. Linux tells of each close at once (FLUSH), and of the last use later (RELEASE).
- * If there has been a FLUSH, that client waits until its adapter has heard of all RELEASEs
- * (front/fuse/releases.c). If the lock then goes, the caller tries again.
+ * If there has been a FLUSH, that client begins a *hearing*: a fiber waits until the adapter has
+ * heard of all RELEASEs (front/fuse/releases.c). If the lock then goes, the caller tries again.
  *
  *     LOCK: -EAGAIN --> LOCK_CHASE --> primary --LOCK_CALL_CLOSED--> holder: it has gone --> LOCK
+ *                           `<------------------------------------- holder: ask again
  *
- * A job that ends may have thousands of files. So while many are released, the caller asks again.
+ * ETXTBSY waits for hearings in the same way (client_check_use).
  *
- * Limits. A refusal takes two more round trips, and LOCK_CLOSED_NS if the holder's mount is silent.
- * A call waits up to ENDING_NS for a lock that is being given back. If a busy kernel holds a
- * RELEASE back for all TURNS, the lock is refused after its end. */
+ * Invariants.
+ * C1. A holder says that his lock stays only after a whole hearing that began after the caller's
+ *     call. Until then he says "ask again". So a slow machine only delays the answer.
+ * C2. Each question says how old the call is. So one hearing serves all questions of a call, also
+ *     on a mount that always has closes under way.
+ *
+ * Limits. A refusal takes two more round trips. It stands without C1 if the holder's mount is
+ * silent for LOCK_CHASE_NS, or the call is ENDING_NS old. An inode has one hearing at a time. */
 #include "client/client_internal.h"
 
 #include <string.h>
 
+#include "base/mem.h"
 #include "base/plant.h"
 
-/* If so many more files are closed than opened, the kernel has yet more to tell. */
-enum { BACKLOG = 32 };
-enum { TURNS = 16 }; /* waits are counted: a deadline could pass while the process gets no CPU */
-#define TURN_NS   (5 * NS_PER_MS)
 #define ENDING_NS (10 * NS_PER_S) /* a holder may have much to send before he unlocks */
+
+struct hearing {
+    struct client_inode *inode;
+    uint64_t open_id;
+};
 
 void client_on_closes(struct client *client, client_closes_fn fn)
 {
@@ -40,6 +48,44 @@ void client_locks_may_end(const struct client_file *file)
         locker->is_closed = true;
 }
 
+static may_yield void hearing_fiber(void *arg)
+{
+    struct hearing *hearing = arg;
+    struct client_inode *inode = hearing->inode;
+    struct client *client = inode->client;
+    const uint64_t began_ns = env_now_ns();
+    const struct client_closing closing = {inode->ino, hearing->open_id, began_ns + ENDING_NS};
+    if (client->closes(client->forget_context, &closing))
+        inode->heard = (struct client_heard){.open_id = closing.open_id, .until_ns = began_ns};
+    inode->heard.is_busy = false;
+    waitq_wake_all(&client->locks.ended);
+    client_inode_put(inode);
+    mem_free(hearing);
+}
+
+struct client_question client_question_of(uint64_t age_ns)
+{
+    const uint64_t now_ns = env_now_ns();
+    return (struct client_question){.called_ns = now_ns - MIN(age_ns, now_ns),
+                                    .answer_ns = now_ns + LOCK_CLOSED_NS / 2};
+}
+
+bool client_has_heard(struct client_inode *inode, uint64_t open_id,
+                      const struct client_question *question)
+{
+    struct client_heard *heard = &inode->heard;
+    if (!inode->client->closes ||
+        (heard->open_id == open_id && heard->until_ns >= question->called_ns))
+        return true;
+    if (!heard->is_busy) {
+        struct hearing *hearing = mem_alloc(sizeof *hearing);
+        *hearing = (struct hearing){client_inode_get(inode), open_id};
+        heard->is_busy = true;
+        fiber_spawn("client-hearing", hearing_fiber, hearing);
+    }
+    return false;
+}
+
 /* NULL: the owner has no lock. Good until the next yield. */
 static struct client_locker *holder_of(struct client *client, const struct wire_lock_call_req *req)
 {
@@ -48,44 +94,36 @@ static struct client_locker *holder_of(struct client *client, const struct wire_
     return locker && (locker->row->ending || locker_held(locker).count > 0) ? locker : NULL;
 }
 
-/* A process that is being replaced reads no more requests. files: how many were open at first. */
-static bool has_more_to_hear(const struct client *client, uint32_t files)
+static bool stays(const struct client_locker *locker, const struct client_question *question)
 {
-    return client->ends || client->stats.open_files + BACKLOG <= files;
+    struct client_inode *inode = client_inode_find(locker->client, locker->ino);
+    return !locker->row->ending && (!locker->is_closed || !inode ||
+                                    client_has_heard(inode, locker->row->open_id, question));
 }
 
 int client_serve_closed(struct client *client, const struct wire_lock_call_req *req)
 {
-    const uint32_t files = client->stats.open_files;
-    bool has_heard = !client->closes;
-    for (uint32_t turns = 0;; turns++) {
-        const struct client_locker *locker = holder_of(client, req);
-        const uint64_t until_ns = env_now_ns() + TURN_NS;
-        if (!locker)
-            return -ENOENT;
-        if (!locker->row->ending && (has_heard || !locker->is_closed))
+    const struct client_question question = client_question_of(req->chase.digest);
+    for (const struct client_locker *locker; (locker = holder_of(client, req));) {
+        if (stays(locker, &question))
             return 0;
-        if (turns == TURNS)
-            return locker->row->ending || has_more_to_hear(client, files) ? -EAGAIN : 0;
-        if (!locker->row->ending)
-            has_heard =
-                client->closes(client->forget_context,
-                               &(struct client_closing){req->ino, locker->row->open_id, until_ns});
-        while ((locker = holder_of(client, req)) && locker->row->ending &&
-               waitq_wait(&client->locks.ended, until_ns) == 0)
-            continue;
+        if (env_now_ns() >= question.answer_ns)
+            return -EAGAIN;
+        (void)waitq_wait(&client->locks.ended, question.answer_ns); /* the loop looks */
     }
+    return -ENOENT;
 }
 
-static may_yield uint32_t ask_holders(struct client *client, const struct wire_meta_req *refused)
+static may_yield uint32_t ask_holders(struct client *client, const struct wire_meta_req *refused,
+                                      uint64_t began_ns)
 {
-    struct wire_chase chase = {0};
+    struct wire_chase chase = {.digest = env_now_ns() - began_ns}; /* C2 */
     struct meta_call meta = {
         .type = RPC_LOCK_CHASE,
         .req = *refused,
         .value = slice_of(&chase, sizeof chase),
         .optional = true,
-        .deadline_ns = env_now_ns() + LOCK_CHASE_NS,
+        .deadline_ns = began_ns + ENDING_NS,
     };
     meta.req.valid = LOCK_CALL_CLOSED;
     if (meta_call(client, NULL, &meta) == 0 && meta.tail.bytes == sizeof chase)
@@ -99,7 +137,7 @@ bool client_holders_close(struct client *client, const struct wire_meta_req *ref
 {
     uint32_t found = PLANT(CLIENT_CLOSE_UNAWAITED) ? HOLDERS_STAY : HOLDERS_LEAVE;
     while (found == HOLDERS_LEAVE && !client_patience_over(began_ns + ENDING_NS)) {
-        found = ask_holders(client, refused);
+        found = ask_holders(client, refused, began_ns);
         if (found == HOLDERS_LEAVE)
             fiber_sleep(NS_PER_MS); /* a hostile holder may say so at once */
     }

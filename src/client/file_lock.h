@@ -64,9 +64,22 @@ struct client_locks {
     uint64_t wait_numbers;
     uint64_t locker_numbers;
     uint64_t rounds;
-    struct waitq ended;          /* a locker has given everything back */
+    struct waitq ended;          /* a locker has given everything back, or a hearing has ended */
     struct lock_return *returns; /* a ring (O4 in locker.c); or NULL */
     uint64_t return_count;       /* ever */
+};
+
+/* The last whole hearing of an inode (closing.c). */
+struct client_heard {
+    uint64_t open_id;  /* as in client_closing */
+    uint64_t until_ns; /* closes before that time have been served */
+    bool is_busy;      /* the next hearing is under way */
+};
+
+/* A server asks whether a file is still open. */
+struct client_question {
+    uint64_t called_ns; /* the call that is to be refused began then, or earlier */
+    uint64_t answer_ns; /* then the server is told to ask again */
 };
 
 /* ---- lockers (locker.c) --------------------------------------------------------------------- */
@@ -141,6 +154,13 @@ may_yield must_check bool client_is_deadlock(struct client_lock_wait *wait);
  * (closing.c). began_ns: when the caller asked first. */
 may_yield bool client_holders_close(struct client *client, const struct wire_meta_req *refused,
                                     uint64_t began_ns);
+/* The question has just come. age_ns: of the call that it is about. */
+struct client_question client_question_of(uint64_t age_ns);
+/* Have the closes been served that came before the call? open_id: as in client_closing. If not, a
+ * hearing is under way, and its end wakes client_locks.ended. */
+struct client_inode;
+bool client_has_heard(struct client_inode *inode, uint64_t open_id,
+                      const struct client_question *question);
 /* Answer LOCK_CALL_CLOSED. */
 may_yield int client_serve_closed(struct client *client, const struct wire_lock_call_req *req);
 /* Serve a server's LOCK_CALL (deadlock.c). */

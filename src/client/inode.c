@@ -275,7 +275,7 @@ static may_yield int serve_other(struct client *client, const struct wire_recall
         return flush_all(client);
     if (req->flags & RECALL_DIRECTORY)
         return delegated_recall(client, req);
-    return client_is_in_use(client, req->ino, req->flags & RECALL_IF_RUNS) ? -ETXTBSY : 0;
+    return client_check_use(client, req);
 }
 
 static may_yield int serve_held(struct client_inode *inode, const struct wire_recall_req *req)

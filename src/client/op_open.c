@@ -21,7 +21,7 @@
 #include "base/plant.h"
 
 enum { TELLERS_MAX = 256, GROUP_TELLERS_MAX = 4 };
-/* client_is_in_use counts its waits. A deadline could pass while the process gets no CPU. */
+/* Waits for an open are counted. A deadline could pass while the process gets no CPU. */
 enum { TURNS = 40 };
 #define TURN_NS (5 * NS_PER_MS)
 
@@ -201,7 +201,7 @@ void client_file_attr(const struct client_file *file, struct wire_attr *ret_attr
         ret_attr->flags |= ATTR_NAME_LEASED;
 }
 
-/* A server may have heard meanwhile that this open does not count (client_is_in_use). Then another
+/* A server may have heard meanwhile that this open does not count (client_check_use). Then another
  * client may have got one that excludes it, so the server judges it again. */
 static bool was_denied(const struct client *client, const struct meta_call *meta)
 {
@@ -300,31 +300,34 @@ int client_open(struct client *client, const struct client_cred *cred, uint64_t 
     return result;
 }
 
-/* A kernel tells of a close only after the program has gone on. So the answer waits for it.
+/* A kernel tells of a close only after the program has gone on. So the answer waits for it
+ * (C1 in closing.c).
  *
  * It also waits for an open that is under way, which may be granted or refused. That open may
  * itself wait for the answer of the one who asks. Then the shorter wait ends first, and the file
  * runs. Nobody knows the inode of a CREATE that is under way, so that is not waited for. */
-bool client_is_in_use(struct client *client, uint64_t ino, bool runs)
+int client_check_use(struct client *client, const struct wire_recall_req *req)
 {
-    uint32_t close_turns = TURNS, open_turns = runs ? 2 * TURNS : TURNS;
-    bool has_heard = !client->closes;
-    const struct client_inode *inode;
-    while ((inode = client_inode_find(client, ino)) != NULL) {
+    const struct client_question question = client_question_of(req->change);
+    const bool runs = req->flags & RECALL_IF_RUNS;
+    uint32_t open_turns = runs ? 2 * TURNS : TURNS;
+    struct client_inode *inode;
+    while ((inode = client_inode_find(client, req->ino)) != NULL) {
         const bool is_open = runs ? inode->running_files : inode->busy_files;
         const bool opens = runs ? inode->opens_to_run : inode->opens_to_write;
-        if (is_open && (has_heard || close_turns-- == 0))
-            return true;
-        if (is_open)
-            has_heard = client->closes(client->forget_context,
-                                       &(struct client_closing){ino, 0, env_now_ns() + TURN_NS});
+        if (is_open && client_has_heard(inode, 0, &question))
+            return -ETXTBSY;
+        if (is_open && env_now_ns() >= question.answer_ns)
+            return req->change ? -EAGAIN : -ETXTBSY;
+        if (is_open) /* a close wakes nobody */
+            (void)waitq_wait(&client->locks.ended, env_now_ns() + TURN_NS);
         else if (opens && open_turns-- > 0)
             fiber_sleep(TURN_NS);
         else
             break;
     }
-    client->denied_ns[hash_u64(ino) % CLIENT_RECALLS] = env_now_ns();
-    return false;
+    client->denied_ns[hash_u64(req->ino) % CLIENT_RECALLS] = env_now_ns();
+    return 0;
 }
 
 static bool is_held(const struct client_file *file)

@@ -178,7 +178,8 @@ META_VERB(LOCK, lock, 70, CHANGE, META_VERB_FREEING)
  * bytes. */
 META_VERB(GETLOCK, getlock, 71, READ, 0)
 /* As LOCK, for one that waits, value = struct wire_chase -> tail: struct wire_chase.
- * With valid = LOCK_CALL_CLOSED: for one that was refused; found is of enum wire_holders. */
+ * With valid = LOCK_CALL_CLOSED: for one that was refused; digest goes to the holders, and found
+ * is of enum wire_holders. */
 META_VERB(LOCK_CHASE, lock_chase, 72, READ, 0)
 /* The feed (meta/feed.c, format/wire_feed.h). All but FEED_SUM are for servers only.
  * Any ino, to any group; size = a term, mode = the asker's node, change = a map version: from now

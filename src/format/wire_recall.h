@@ -17,7 +17,8 @@ enum wire_recall_flags {
     /* Give the directory back that was delegated to you; ino 0: all that you have in the group.
      * -ERR_BUSY: that takes longer, ask again. */
     RECALL_DIRECTORY = 16,
-    /* Questions: -ETXTBSY if a program of yours still runs the file; or has it open for writing. */
+    /* Questions: -ETXTBSY if a program of yours still runs the file; or has it open for writing.
+     * change: 0, or for how many ns the open has waited. If it is not 0, -EAGAIN: ask again. */
     RECALL_IF_RUNS = 32,
     RECALL_IF_WRITES = 64,
     /* The inode is not unwatched any more. With RECALL_LEASE: only its time of access changes.
@@ -82,14 +83,14 @@ struct wire_chase {
 };
 FORMAT_SIZE(struct wire_chase, 32);
 #define LOCK_CHASE_NS  (2 * NS_PER_S) /* for an answer */
-#define LOCK_CLOSED_NS (NS_PER_S / 4) /* for that to LOCK_CALL_CLOSED */
+#define LOCK_CLOSED_NS (NS_PER_S / 4) /* older servers wait only so long for LOCK_CALL_CLOSED */
 
 enum wire_lock_call_flags {
     LOCK_CALL_TRY = 1,   /* the owner waits for a lock on ino, and may have it now */
     LOCK_CALL_CHASE = 2, /* go on with the chase: the owner has a lock on ino */
     LOCK_CALL_FLOCK = 4, /* it is of flock(2) */
-    /* Has the owner closed the file? 0: his locks stay; -ENOENT: they have gone; -EAGAIN: they
-     * are about to. */
+    /* Has the owner closed the file? 0: his locks stay; -ENOENT: they have gone; -EAGAIN: ask
+     * again. chase.digest: for how many ns the refused call has waited. */
     LOCK_CALL_CLOSED = 8,
 };
 /* In wire_chase.found, after LOCK_CALL_CLOSED: the least of what the holders say. */

@@ -312,14 +312,16 @@ static may_yield void ask_holder(struct meta_op *op, const struct range_owner *h
 
 /* Theory in client/closing.c. A silent holder stays. One whose process is being replaced is asked
  * again. */
-static may_yield uint32_t ask_closed(struct meta_op *op, const struct range_owner *holder)
+static may_yield uint32_t ask_closed(struct meta_op *op, const struct range_owner *holder,
+                                     const struct wire_chase *chase)
 {
     const struct wire_lock_call_req req = {
         .ino = op->req->ino,
         .owner = holder->id,
         .flags = LOCK_CALL_CLOSED | (holder->flock ? LOCK_CALL_FLOCK : 0),
+        .chase = *chase,
     };
-    const uint64_t deadline_ns = env_now_ns() + LOCK_CLOSED_NS;
+    const uint64_t deadline_ns = env_now_ns() + LOCK_CHASE_NS;
     int result;
     if (holder->lasts)
         return HOLDERS_STAY; /* NFS clients wait for their closes */
@@ -332,11 +334,12 @@ static may_yield uint32_t ask_closed(struct meta_op *op, const struct range_owne
     return result == -ENOENT ? HOLDERS_GONE : result == -EAGAIN ? HOLDERS_LEAVE : HOLDERS_STAY;
 }
 
-static may_yield uint32_t ask_all_closed(struct meta_op *op, const struct look *look)
+static may_yield uint32_t ask_all_closed(struct meta_op *op, const struct look *look,
+                                         const struct wire_chase *chase)
 {
     uint32_t least = HOLDERS_GONE;
     for (uint32_t i = 0; i < look->blocker_count && least != HOLDERS_STAY; i++) {
-        const uint32_t said = ask_closed(op, &look->blockers[i]);
+        const uint32_t said = ask_closed(op, &look->blockers[i], chase);
         least = MIN(least, said);
     }
     return least;
@@ -353,7 +356,7 @@ may_yield int op_lock_chase(struct meta_op *op)
     if (result < 0)
         return result;
     if (op->req->valid == LOCK_CALL_CLOSED) /* no steps are left, so no deadlock is chased */
-        chase = (struct wire_chase){.found = ask_all_closed(op, look)};
+        chase = (struct wire_chase){.found = ask_all_closed(op, look, &chase)};
     for (uint32_t i = 0; i < look->blocker_count && !chase.found && chase.steps > 0; i++) {
         const struct range_owner *holder = &look->blockers[i];
         chase.steps--;

@@ -225,13 +225,14 @@ int op_check_busy(struct meta_op *op)
         return -ERR_NOT_PRIMARY;
     if (!has_rival(op, op->req->ino))
         return is_early;
-    const bool used = recall_is_in_use(op->mg, op->req->ino, op->req->session, rival_access(op));
+    const bool used =
+        recall_is_in_use(op->mg, op->req->ino, op->req->session, rival_access(op), op->deadline_ns);
     return op->mg->dead ? -ERR_NOT_PRIMARY : used ? -ETXTBSY : 1;
 }
 
 /* An open counts once its client has the answer. Else one that is about to be refused would keep
  * others from running the file. Of two that come at the same moment, at least one finds the other
- * registered. The client of that one waits for its answer (client_is_in_use). */
+ * registered. The client of that one waits for its answer (client_check_use). */
 static may_yield int meet_programs(struct meta_op *op, struct disk_inode *row)
 {
     const int result = op_check_busy(op);

@@ -506,17 +506,21 @@ bool recall_awaits_return(struct meta_group *mg, uint64_t session, uint64_t dead
     return true;
 }
 
-/* A mount whose process is being replaced is asked again. If a client does not answer in time, its
- * registration counts: a program may go on from its pages. */
-bool recall_is_in_use(struct meta_group *mg, uint64_t ino, uint64_t but, uint32_t access)
+/* A mount whose process is being replaced is asked again. So is one that has yet to hear of closes
+ * (C1 in client/closing.c). If a client does not answer in time, its registration counts: a program
+ * may go on from its pages. */
+bool recall_is_in_use(struct meta_group *mg, uint64_t ino, uint64_t but, uint32_t access,
+                      uint64_t deadline_ns)
 {
-    const struct wire_recall_req what = {
+    struct wire_recall_req what = {
         .ino = ino, .flags = access == META_EXECS ? RECALL_IF_RUNS : RECALL_IF_WRITES};
     struct recalls recalls = {0};
     find_openers(mg, ino, but, access | META_BY_PROGRAM, &recalls);
     bool used = recalls.count > 0 && PLANT(META_BUSY_UNASKED);
-    const uint64_t end_ns = env_now_ns() + TERM_NS;
+    const uint64_t began_ns = env_now_ns();
+    uint64_t end_ns = began_ns + TERM_NS;
     while (recalls.count > 0 && !used && !mg->dead && env_now_ns() < end_ns) {
+        what.change = MAX(env_now_ns() - began_ns, 1u);
         tell_all(mg, &recalls, &what, (struct slice){0});
         uint32_t away = 0;
         for (uint32_t i = 0; i < recalls.count; i++) {
@@ -524,7 +528,11 @@ bool recall_is_in_use(struct meta_group *mg, uint64_t ino, uint64_t but, uint32_
             const int status = recalls.all[i].status;
             bool never;
             used |= status == -ETXTBSY || status == -ERR_TIMED_OUT;
-            if (status == -ERR_CONN_LOST && !is_gone(mg, session, &never))
+            if (status == -EAGAIN) {
+                used |= env_now_ns() >= deadline_ns;
+                end_ns = env_now_ns() + TERM_NS;
+            }
+            if (status == -EAGAIN || (status == -ERR_CONN_LOST && !is_gone(mg, session, &never)))
                 recalls.all[away++] = (struct recall){.session = session};
         }
         recalls.count = away;

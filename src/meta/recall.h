@@ -41,9 +41,9 @@ may_yield must_check int recall_writers(struct meta_group *mg, const struct leas
                                         struct recall_asked *asked, uint64_t deadline_ns);
 /* Has a program of another session than but the file open? access: META_EXECS or META_WRITES.
  * Clients tell closes late, so those who have it registered are asked. The silent count, unless
- * they have had no connection for the term of a lease. */
+ * they have had no connection for the term of a lease. Those who do not know by the deadline do. */
 may_yield must_check bool recall_is_in_use(struct meta_group *mg, uint64_t ino, uint64_t but,
-                                           uint32_t access);
+                                           uint32_t access, uint64_t deadline_ns);
 
 /* A message to the session has found no connection. Wait a moment, if its next process may come by
  * the deadline. False: it may not. */

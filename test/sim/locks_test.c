@@ -24,6 +24,8 @@ struct run {
     struct client_file *files[2];
     struct client_file *second; /* of mount 0 */
     uint64_t ino;
+    uint64_t hearing_ns; /* its kernel needs so long to tell of all closes, */
+    uint64_t closed_ns;  /* and from then on it tells of that of the second file; 0: never */
     bool trying;
     uint32_t tries;
     uint32_t stolen; /* the other mount got the lock */
@@ -186,13 +188,18 @@ static bool released_late(struct run *run)
            run->answer == -EAGAIN && on(run, 0, close_fiber);
 }
 
-/* A kernel tells of a last close some time after it. */
+/* A kernel tells of a last close some time after it. Other closes always stand before the next. */
 static may_yield bool hear_of_close(void *context, const struct client_closing *closing)
 {
     struct run *run = context;
-    fiber_sleep(10 * NS_PER_MS);
-    client_on_closes(run->mounts[0], NULL);
-    CHECK(client_release(run->second));
+    const uint64_t heard_ns = run->closed_ns ? run->closed_ns : env_now_ns() + run->hearing_ns;
+    fiber_sleep_until(MIN(heard_ns, closing->deadline_ns));
+    if (env_now_ns() < heard_ns)
+        return false;
+    if (run->closed_ns) {
+        run->closed_ns = 0;
+        CHECK(client_release(run->second));
+    }
     return true;
 }
 
@@ -214,11 +221,61 @@ static void closes_last_fiber(void *arg)
     run->done = true;
 }
 
+/* Is that the answer to mount 1, within so long? */
+static bool answers(struct run *run, int answer, uint64_t within_ns)
+{
+    const uint64_t end_ns = sim_now_ns(run->cluster.sim) + within_ns;
+    return on(run, 1, lock_fiber) && run->answer == answer && sim_now_ns(run->cluster.sim) < end_ns;
+}
+
+static void pause_fiber(void *arg)
+{
+    struct run *run = arg;
+    sim_pause(run->hosts[0], true);
+    fiber_sleep(NS_PER_S);
+    sim_pause(run->hosts[0], false);
+}
+
+/* The holder has closed a descriptor. His kernel tells after so long that it was the last one. */
+static bool closes_after(struct run *run, uint64_t after_ns, bool is_paused)
+{
+    if (!on(run, 0, closes_fiber) || !answers(run, -EAGAIN, 50 * NS_PER_MS) ||
+        !on(run, 0, closes_last_fiber) || !answers(run, -EAGAIN, 50 * NS_PER_MS))
+        return false;
+    run->closed_ns = sim_now_ns(run->cluster.sim) + after_ns;
+    if (is_paused)
+        reactor_spawn(sim_node_reactor(run->hosts[1]), "pause", pause_fiber, run);
+    return answers(run, 0, after_ns + 2 * NS_PER_S) && on(run, 1, close_fiber);
+}
+
 static bool just_closed(struct run *run)
 {
-    return on(run, 0, closes_fiber) && on(run, 1, lock_fiber) && run->answer == -EAGAIN &&
-           on(run, 0, closes_last_fiber) && on(run, 1, lock_fiber) && run->answer == 0 &&
-           on(run, 1, close_fiber);
+    return closes_after(run, 10 * NS_PER_MS, false);
+}
+
+static bool told_late(struct run *run)
+{
+    return closes_after(run, 5 * NS_PER_S, false);
+}
+
+static bool holder_stands_still(struct run *run)
+{
+    return closes_after(run, 10 * NS_PER_MS, true);
+}
+
+/* The lock stays. Its holder's kernel is slow, then it is never done, then his mount is silent. */
+static bool refusals_end(struct run *run)
+{
+    run->hearing_ns = 400 * NS_PER_MS;
+    bool passed = on(run, 0, closes_fiber) && on(run, 0, closes_last_fiber) &&
+                  answers(run, -EAGAIN, NS_PER_S);
+    run->hearing_ns = 100 * NS_PER_S;
+    passed = passed && answers(run, -EAGAIN, 11 * NS_PER_S);
+    sim_pause(run->hosts[0], true);
+    passed = passed && answers(run, -EAGAIN, 3 * NS_PER_S);
+    sim_pause(run->hosts[0], false);
+    run->hearing_ns = 0;
+    return passed && on(run, 0, release_second_fiber);
 }
 
 /* All servers die when a lock is on disk, and its end is not. The file stays open. */
@@ -385,10 +442,17 @@ static bool run_seed(uint64_t seed, bool asked)
     static const struct {
         bool (*fn)(struct run *run);
         const char *name;
-    } parts[] = {{released_late, "a late release"},    {just_closed, "a file was just closed"},
-                 {servers_die, "servers die"},         {circles, "circles"},
-                 {all_die, "all servers die"},         {unlock_is_lost, "an unlock is lost"},
-                 {owner_is_away, "the owner is away"}, {no_flush, "no flush"}};
+    } parts[] = {{released_late, "a late release"},
+                 {just_closed, "a file was just closed"},
+                 {told_late, "a close is told late"},
+                 {holder_stands_still, "the holder stands still"},
+                 {refusals_end, "refusals end"},
+                 {servers_die, "servers die"},
+                 {circles, "circles"},
+                 {all_die, "all servers die"},
+                 {unlock_is_lost, "an unlock is lost"},
+                 {owner_is_away, "the owner is away"},
+                 {no_flush, "no flush"}};
     (void)asked;
     struct run *run = calloc(1, sizeof *run);
     struct fsck_counts found;

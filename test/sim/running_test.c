@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <sys/stat.h>
 
+#include "client/client_adapter.h"
 #include "cluster.h"
 #include "env/gather.h"
 
@@ -21,7 +22,9 @@ struct run {
     struct client *two;
     struct client *gateway;
     uint64_t ino;
-    uint32_t primary; /* of the file; from 0 */
+    uint32_t primary;           /* of the file; from 0 */
+    struct client_file *closed; /* the first client hears of that at heard_ns */
+    uint64_t heard_ns;
     bool has_tried;
     bool done;
     const char *failed;
@@ -138,6 +141,29 @@ static may_yield void races_for_new(struct run *run)
     EXPECT(refused > 0);
 }
 
+static may_yield bool hear_of_close(void *context, const struct client_closing *closing)
+{
+    struct run *run = context;
+    fiber_sleep_until(MIN(run->heard_ns, closing->deadline_ns));
+    if (env_now_ns() < run->heard_ns)
+        return false;
+    client_on_closes(run->one, NULL);
+    CHECK(client_release(run->closed));
+    return true;
+}
+
+/* The writer has closed the file, and his kernel tells of that after so long. */
+static may_yield void close_is_late(struct run *run, uint64_t after_ns, int expected)
+{
+    CHECK(client_open(run->one, &(struct client_cred){.access = WRITES}, run->ino, &run->closed));
+    run->heard_ns = env_now_ns() + after_ns;
+    client_on_forget(run->one, NULL, run);
+    client_on_closes(run->one, hear_of_close);
+    EXPECT(try(run, OPEN, RUNS) == expected);
+    fiber_sleep_until(run->heard_ns);
+    CHECK(try(run, OPEN, RUNS));
+}
+
 static void workload(void *arg)
 {
     struct run *run = arg;
@@ -158,6 +184,8 @@ static void workload(void *arg)
     meet(run, META_WRITES, OPEN, RUNS, 0);
     meet(run, RUNS, OPEN, RUNS, 0);
     meet(run, RUNS, OPEN, META_READS, 0);
+    close_is_late(run, 5 * NS_PER_S, 0);
+    close_is_late(run, 12 * NS_PER_S, -ETXTBSY);
     races(run);
     races_for_new(run);
     run->done = true;

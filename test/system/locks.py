@@ -14,6 +14,7 @@ import sqlite3
 import struct
 import subprocess
 import tempfile
+import threading
 import time
 
 import cluster
@@ -593,20 +594,33 @@ def test_records(paths, keeper, count=3000):
         program.kill()
 
 
+@contextlib.contextmanager
+def standing_still(pid, seconds):
+    timer = threading.Timer(seconds, os.kill, (pid, signal.SIGCONT))
+    os.kill(pid, signal.SIGSTOP)
+    timer.start()
+    try:
+        yield
+    finally:
+        timer.join()
+
+
 def test_end_unheard(paths, keepers):
-    """A lock ends with a mapping while the holder's mount has no process."""
+    """A lock ends with a mapping while the holder's mount has no process, or one that stands still."""
     libc = ctypes.CDLL(None)
     libc.mmap.restype = ctypes.c_void_p
     with open(paths[1], "wb") as asker:
         asker.write(b"x")
         asker.flush()
-        for upgrade in False, True:
+        for blow in "kill", "upgrade", "stop":
             with open(paths[0], "rb") as holder:
                 fcntl.flock(holder, fcntl.LOCK_EX)
                 address = libc.mmap(None, 1, mmap.PROT_READ, mmap.MAP_SHARED, holder.fileno(), 0)
-            replace(keepers[0], upgrade)
-            libc.munmap(ctypes.c_void_p(address), 1)
-            same(cluster.error_of(lambda: fcntl.flock(asker, fcntl.LOCK_EX | fcntl.LOCK_NB)), 0, "a lock that has ended")
+            with standing_still(cluster.child(keepers[0]), 0.5) if blow == "stop" else contextlib.nullcontext():
+                if blow != "stop":
+                    replace(keepers[0], blow == "upgrade")
+                libc.munmap(ctypes.c_void_p(address), 1)
+                same(cluster.error_of(lambda: fcntl.flock(asker, fcntl.LOCK_EX | fcntl.LOCK_NB)), 0, f"a lock that has ended ({blow})")
             fcntl.flock(asker, fcntl.LOCK_UN)
 
 

@@ -350,10 +350,8 @@ static void request_begin(struct fuse_front *front, struct buf *own, bool again)
     list_init(&request->outrun);
     list_init(&request->background);
     list_push_back(place_of(front, request->head.unique), &request->link);
-    if (fuse_may_be_background(request)) {
-        list_push_back(&front->backgrounds, &request->background);
-        front->background_count++;
-    }
+    if (fuse_may_be_background(request))
+        fuse_background_add(request);
     client_patience_init(&request->patience);
     fuse_silence_watch(front);
     /* V3 in deputy.c: its program has gone on, and may close the file or lock it again. */

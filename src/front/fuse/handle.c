@@ -24,6 +24,7 @@ uint64_t fuse_handle_add(struct fuse_handles *handles, struct client_file *file)
     row->file = file;
     row->is_sized = false;
     row->questions = 0;
+    row->opened_ns = env_now_ns();
     row->generation++;
     return (uint64_t)row->generation << 32 | index;
 }

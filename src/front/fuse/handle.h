@@ -14,6 +14,7 @@ struct fuse_handle {
     bool writes_plainly;      /* the descriptor can write, and neither appends nor syncs */
     bool is_sized;            /* G7 in sizes.c is done */
     uint8_t questions;        /* that have come before; it wraps */
+    uint64_t opened_ns;       /* the kernel got the handle after that */
     uint32_t generation;
     uint32_t next_free;
 };

@@ -19,6 +19,7 @@
 #include "front/fuse/releases.h"
 
 enum { WAITING = FUSE_BULK_MAX + 100, REQUESTS = 2 * KEEP_REQUESTS };
+enum { JOB = 7 * FUSE_BACKGROUND_MAX }; /* files */
 
 static struct {
     struct fuse_front front;
@@ -30,17 +31,28 @@ static struct {
     uint32_t read;
     int answers[REQUESTS]; /* 1: none yet */
     uint32_t answered;
-    uint32_t uid;      /* of the next requests */
-    uint64_t released; /* a handle whose RELEASE the next answer brings; or 0 */
+    uint32_t uid;       /* of the next requests */
+    uint64_t held[JOB]; /* handles: each answer brings the RELEASE of the last one */
+    uint32_t held_count;
+    struct client_file *later[JOB]; /* the same, but the last one gets its handle only then */
+    uint32_t later_count;
+    uint64_t mapped; /* a handle of which each answer brings a writeback; or 0 */
     bool over;
+    struct waitq news;
 } test;
 
 static void ask_release(uint64_t fh);
+static void ask_writeback(uint64_t fh);
+
+static void open_and_close(void)
+{
+    ask_release(fuse_handle_add(&test.front.handles, test.later[--test.later_count]));
+}
 
 static int64_t test_read(struct fuse_device *self, void *data, size_t bytes)
 {
     while (test.read == test.asked && !test.over)
-        fiber_sleep(NS_PER_MS);
+        (void)waitq_wait(&test.news, 0);
     if (test.over)
         return -ENODEV;
     uint32_t index = test.read++;
@@ -57,9 +69,12 @@ static int64_t test_writev(struct fuse_device *self, const struct iovec *parts, 
     CHECK(index < test.asked && test.answers[index] == 1);
     test.answers[index] = head.error;
     test.answered++;
-    if (test.released)
-        ask_release(test.released);
-    test.released = 0;
+    if (test.held_count > 0)
+        ask_release(test.held[--test.held_count]);
+    if (test.later_count > 0)
+        open_and_close();
+    if (test.mapped)
+        ask_writeback(test.mapped);
     return head.len;
 }
 
@@ -90,6 +105,7 @@ static uint32_t ask(uint32_t opcode, uint64_t ino, struct slice body)
     memcpy(test.requests[index].bytes + sizeof head, body.data, body.bytes);
     test.requests[index].count = head.len;
     test.asked++;
+    waitq_wake_all(&test.news);
     return index;
 }
 
@@ -112,6 +128,20 @@ static void ask_release(uint64_t fh)
     const struct fuse_release_in in = {.fh = fh};
     uint64_t ino = client_file_ino(fuse_handle_find(&test.front.handles, fh));
     (void)ask(FUSE_RELEASE, ino, slice_of(&in, sizeof in));
+}
+
+static void ask_writeback(uint64_t fh)
+{
+    const struct {
+        struct fuse_write_in in;
+        uint64_t bytes;
+    } write = {{.fh = fh,
+                .offset = (1 + test.asked % 256) * 8192,
+                .size = sizeof write.bytes,
+                .write_flags = FUSE_WRITE_CACHE},
+               7};
+    uint64_t ino = client_file_ino(fuse_handle_find(&test.front.handles, fh));
+    (void)ask(FUSE_WRITE, ino, slice_of(&write, sizeof write));
 }
 
 /* Soon: within what a few requests to servers take. */
@@ -180,6 +210,7 @@ static uint64_t start(void)
     CHECK(fuse_keep_open(&fds, &fuse_options.keep) == 0);
     struct client *client = fake_client(&options);
     memset(&test, 0, sizeof test);
+    waitq_init(&test.news);
     fuse_front_init(&test.front, client, &fuse_options);
     uint64_t fh = fuse_handle_add(&test.front.handles, create(client, "file"));
     fuse_channel_start(&test.front, &device);
@@ -189,6 +220,7 @@ static uint64_t start(void)
 static void stop(void)
 {
     test.over = true;
+    waitq_wake_all(&test.news);
     while (test.front.readers > 0)
         (void)waitq_wait(&test.front.idle, 0);
 }
@@ -449,8 +481,7 @@ static void resume_fiber(void *arg)
     sim_pause(fake.server[1], false);
 }
 
-/* The kernel releases fh only when it has an answer to one of these reads. */
-static void release_behind_reads(uint64_t fh, uint64_t read_fh, uint32_t reads)
+static void ask_slow_reads(uint64_t read_fh, uint32_t reads)
 {
     fiber_sleep(2 * NS_PER_S); /* the reads need a server */
     sim_pause(fake.server[0], true);
@@ -458,7 +489,13 @@ static void release_behind_reads(uint64_t fh, uint64_t read_fh, uint32_t reads)
     fiber_spawn("resume", resume_fiber, NULL);
     for (uint32_t i = 0; i < reads; i++)
         (void)ask_read(read_fh);
-    test.released = fh;
+}
+
+/* The kernel releases fh only when it has an answer to one of these reads. */
+static void release_behind_reads(uint64_t fh, uint64_t read_fh, uint32_t reads)
+{
+    ask_slow_reads(read_fh, reads);
+    test.held[test.held_count++] = fh;
 }
 
 static bool stays_open(uint64_t fh)
@@ -491,6 +528,92 @@ static void releases_are_awaited(void **state)
     fake_play(20, releases_body);
 }
 
+/* Its RELEASE needs a server. */
+static struct client_file *open_locked(uint64_t ino, uint64_t owner)
+{
+    const struct client_lock lock = {.owner = owner, .range = {.last = 9, .mode = RANGE_SHARED}};
+    struct client_file *file;
+    CHECK(client_open(test.front.client, &(struct client_cred){0}, ino, &file) == 0);
+    CHECK(client_lock(file, &lock, NULL) == 0);
+    return file;
+}
+
+/* A job has ended. Most RELEASEs come long after the question, and ours is the last one. */
+static void job_body(void)
+{
+    const uint64_t other = start();
+    const uint64_t ino = client_file_ino(fuse_handle_find(&test.front.handles, other));
+    const uint64_t fh = fuse_handle_add(&test.front.handles, create(test.front.client, "lock"));
+    test.held[test.held_count++] = fh;
+    while (test.held_count < JOB) {
+        struct client_file *file = open_locked(ino, test.held_count);
+        test.held[test.held_count++] = fuse_handle_add(&test.front.handles, file);
+    }
+    for (uint32_t i = 0; i < FUSE_BACKGROUND_MAX; i++)
+        ask_release(test.held[--test.held_count]);
+    CHECK(!stays_open(fh));
+    stop();
+}
+
+static void releases_of_a_job_are_awaited(void **state)
+{
+    fake_play(20, job_body);
+}
+
+/* Programs open and close files all the time, so the kernel never has a free place. */
+static void busy_body(void)
+{
+    const uint64_t other = start();
+    const uint64_t ino = client_file_ino(fuse_handle_find(&test.front.handles, other));
+    const uint64_t fh = fuse_handle_add(&test.front.handles, create(test.front.client, "lock"));
+    for (uint32_t i = 0; i < JOB; i++)
+        test.later[i] = open_locked(ino, i);
+    test.later_count = JOB;
+    for (uint32_t i = 0; i < FUSE_BACKGROUND_MAX; i++)
+        open_and_close();
+    CHECK(stays_open(fh) && test.later_count > 0);
+    stop();
+}
+
+static void later_releases_are_not_awaited(void **state)
+{
+    fake_play(20, busy_body);
+}
+
+/* Writebacks have all places for ever. They may be older than the close, but not for long. */
+static void writebacks_body(void)
+{
+    test.mapped = start();
+    const uint64_t fh = fuse_handle_add(&test.front.handles, create(test.front.client, "lock"));
+    fake.object_ns = 10 * NS_PER_MS;
+    for (uint32_t i = 0; i < FUSE_BACKGROUND_MAX; i++)
+        ask_writeback(test.mapped);
+    const uint64_t began_ns = env_now_ns();
+    CHECK(stays_open(fh) && env_now_ns() > began_ns + 250 * NS_PER_MS);
+    stop();
+}
+
+static void writebacks_are_awaited_for_a_while(void **state)
+{
+    fake_play(20, writebacks_body);
+}
+
+/* The holder's own direct read waits for a silent server. */
+static void direct_body(void)
+{
+    const uint64_t fh = start();
+    fiber_sleep(2 * NS_PER_S); /* the read needs a server */
+    sim_pause(fake.server[0], true);
+    const uint32_t reads = ask_direct_read(fh, 4096);
+    CHECK(stays_open(fh) && test.answers[reads] == 1);
+    stop();
+}
+
+static void direct_reads_are_not_awaited(void **state)
+{
+    fake_play(20, direct_body);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -502,6 +625,10 @@ int main(void)
         cmocka_unit_test(calls_pass_a_crowd),
         cmocka_unit_test(large_direct_reads_take_turns),
         cmocka_unit_test(releases_are_awaited),
+        cmocka_unit_test(releases_of_a_job_are_awaited),
+        cmocka_unit_test(later_releases_are_not_awaited),
+        cmocka_unit_test(writebacks_are_awaited_for_a_while),
+        cmocka_unit_test(direct_reads_are_not_awaited),
         cmocka_unit_test(reads_that_the_kernel_held_back),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

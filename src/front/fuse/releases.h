@@ -6,6 +6,8 @@
 
 #include "front/fuse/fuse_internal.h"
 
+/* The request has just been read, and may be in the background. Its end takes it off the list. */
+void fuse_background_add(struct fuse_request *request);
 /* A client_closes_fn. context: the front. */
 may_yield bool fuse_releases_await(void *context, const struct client_closing *closing);
 
