@@ -565,6 +565,9 @@ def test_daemon(paths, keepers):
     one.begin("lock", "f", WRITE, 0, 10, True)
     check(one.waits(), "F_SETLKW did not wait")
     replace(keepers[0])
+    local, = programs(paths[:1])  # until the next daemon has reached the server, the circle is open
+    same(local("getlock", "f", WRITE, 40, 10), (WRITE, 40, 10, one.pid), "F_GETLK by the next daemon")
+    local.kill()
     check(one.waits(), "F_SETLKW ended with the daemon")
     same(two("lock", "f", WRITE, 40, 10, True), errno.EDEADLK, "a circle")
     one.kill()
