@@ -61,7 +61,7 @@ struct client {
     struct list files;     /* all struct client_file */
     struct list droppable; /* struct client_change */
     struct waitq dropped_ended;
-    uint64_t denied_ns[CLIENT_RECALLS]; /* when client_is_in_use has last said no, by inode */
+    uint64_t denied_ns[CLIENT_RECALLS]; /* when client_check_use has last said no, by inode */
     struct client_closed closed;
     struct client_accesses accesses;
     struct client_pasts pasts;
@@ -164,6 +164,7 @@ struct client_inode {
     uint32_t running_files;  /* open with META_EXECS */
     uint32_t busy_files;     /* open with META_WRITES and META_BY_PROGRAM */
     uint32_t opens_to_write, opens_to_run; /* under way */
+    struct client_heard heard;
     struct client_held held;
     struct client_behind behind;
     uint32_t small_writes;         /* since it was opened */
@@ -192,13 +193,13 @@ struct client_inode {
     struct client_dirty *dirty;
     uint32_t dirty_count;
     uint32_t dirty_room;
-    bool lingers;          /* closed, and dirty */
-    uint32_t unsettled;    /* requests of an earlier process that write here (kept.c) */
-    bool restored;         /* open since an earlier process: who knows what an adapter has of it? */
-    uint32_t unregistered; /* of its files (V5 in delegated.c) */
-    uint64_t lease_step;   /* the step that took its write lease, */
-    bool unplaced;         /* whose answer says what attr.place is */
-    bool unwritten;        /* nobody had the write lease when attr was the truth */
+    bool lingers;       /* closed, and dirty */
+    uint32_t unsettled; /* requests of an earlier process that write here (kept.c) */
+    bool restored;      /* open since an earlier process: who knows what an adapter has of it? */
+    struct list unregistered; /* such files (V5 in delegated.c) */
+    uint64_t lease_step;      /* the step that took its write lease, */
+    bool unplaced;            /* whose answer says what attr.place is */
+    bool unwritten;           /* nobody had the write lease when attr was the truth */
     bool lost;
     bool passed; /* there may be a pass for it (pass.c) */
 };
@@ -250,7 +251,8 @@ may_yield void client_serve_recall(void *context, struct rpc_request *request);
 uint32_t client_access(const struct client_cred *cred); /* what an open asks for, as flags */
 
 struct client_file {
-    struct list link; /* in client->files */
+    struct list link;              /* in client->files */
+    struct list unregistered_link; /* in inode->unregistered, or in none */
     struct client *client;
     struct client_inode *inode;
     uint64_t open_id;
@@ -283,9 +285,9 @@ struct client_file *client_file_new(struct client_inode *inode, const struct met
 may_yield must_check int client_file_confirm(struct client_file *file,
                                              const struct client_cred *cred,
                                              const struct meta_call *answer);
-/* With runs: does a program of this client run the file? Else: has one opened it for writing?
- * It waits for opens that are under way, and for closes that the adapter has not heard of. */
-may_yield bool client_is_in_use(struct client *client, uint64_t ino, bool runs);
+/* Answer RECALL_IF_RUNS or RECALL_IF_WRITES. It waits for opens that are under way, and for closes
+ * that the adapter has not heard of. */
+may_yield int client_check_use(struct client *client, const struct wire_recall_req *req);
 /* Register the files that the image has opened and no longer answers for: those of an inode, or
  * with ino 0 of the group. False: the caller's patience has ended. */
 may_yield bool client_files_hand_over(struct client *client, uint32_t group, uint64_t ino,

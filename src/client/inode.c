@@ -40,6 +40,7 @@ struct client_inode *client_inode_take(struct client *client, uint64_t ino)
         list_init(&inode->lazy.link);
         list_init(&inode->lazy.turn);
         list_init(&inode->changed_link);
+        list_init(&inode->unregistered);
         htable_insert(&client->inodes, &inode->node, hash_u64(ino));
     }
     return client_inode_get(inode);
@@ -274,7 +275,7 @@ static may_yield int serve_other(struct client *client, const struct wire_recall
         return flush_all(client);
     if (req->flags & RECALL_DIRECTORY)
         return delegated_recall(client, req);
-    return client_is_in_use(client, req->ino, req->flags & RECALL_IF_RUNS) ? -ETXTBSY : 0;
+    return client_check_use(client, req);
 }
 
 static may_yield int serve_held(struct client_inode *inode, const struct wire_recall_req *req)

@@ -14,6 +14,7 @@ import sqlite3
 import struct
 import subprocess
 import tempfile
+import threading
 import time
 
 import cluster
@@ -564,6 +565,9 @@ def test_daemon(paths, keepers):
     one.begin("lock", "f", WRITE, 0, 10, True)
     check(one.waits(), "F_SETLKW did not wait")
     replace(keepers[0])
+    local, = programs(paths[:1])  # until the next daemon has reached the server, the circle is open
+    same(local("getlock", "f", WRITE, 40, 10), (WRITE, 40, 10, one.pid), "F_GETLK by the next daemon")
+    local.kill()
     check(one.waits(), "F_SETLKW ended with the daemon")
     same(two("lock", "f", WRITE, 40, 10, True), errno.EDEADLK, "a circle")
     one.kill()
@@ -593,20 +597,33 @@ def test_records(paths, keeper, count=3000):
         program.kill()
 
 
+@contextlib.contextmanager
+def standing_still(pid, seconds):
+    timer = threading.Timer(seconds, os.kill, (pid, signal.SIGCONT))
+    os.kill(pid, signal.SIGSTOP)
+    timer.start()
+    try:
+        yield
+    finally:
+        timer.join()
+
+
 def test_end_unheard(paths, keepers):
-    """A lock ends with a mapping while the holder's mount has no process."""
+    """A lock ends with a mapping while the holder's mount has no process, or one that stands still."""
     libc = ctypes.CDLL(None)
     libc.mmap.restype = ctypes.c_void_p
     with open(paths[1], "wb") as asker:
         asker.write(b"x")
         asker.flush()
-        for upgrade in False, True:
+        for blow in "kill", "upgrade", "stop":
             with open(paths[0], "rb") as holder:
                 fcntl.flock(holder, fcntl.LOCK_EX)
                 address = libc.mmap(None, 1, mmap.PROT_READ, mmap.MAP_SHARED, holder.fileno(), 0)
-            replace(keepers[0], upgrade)
-            libc.munmap(ctypes.c_void_p(address), 1)
-            same(cluster.error_of(lambda: fcntl.flock(asker, fcntl.LOCK_EX | fcntl.LOCK_NB)), 0, "a lock that has ended")
+            with standing_still(cluster.child(keepers[0]), 0.5) if blow == "stop" else contextlib.nullcontext():
+                if blow != "stop":
+                    replace(keepers[0], blow == "upgrade")
+                libc.munmap(ctypes.c_void_p(address), 1)
+                same(cluster.error_of(lambda: fcntl.flock(asker, fcntl.LOCK_EX | fcntl.LOCK_NB)), 0, f"a lock that has ended ({blow})")
             fcntl.flock(asker, fcntl.LOCK_UN)
 
 
@@ -680,7 +697,7 @@ def test_next_job(paths, rounds=300):
         os.close(fds[1])
 
 
-def test_large_job(tops, files=10000):
+def test_large_job(tops, daemon, files=10000):
     """The kernel tells of the last closes of a job that has ended only 128 at a time."""
     os.mkdir(tops[0])
     fd, job = os.open(f"{tops[1]}/lock", os.O_CREAT), os.fork()
@@ -694,7 +711,11 @@ def test_large_job(tops, files=10000):
         finally:
             os._exit(1)
     same(os.waitpid(job, 0)[1], 0, "the job")
+    before = cluster.cpu_ns(daemon)
     same(cluster.error_of(lambda: fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)), 0, "the lock after a job with many files")
+    each = (cluster.cpu_ns(daemon) - before) / files / 1000
+    note(f"a close of a large job: {each:.0f} us of CPU time")
+    check(each < 150, f"a close takes {each:.0f} us of CPU time: it may walk over all open files")
     os.close(fd)
 
 
@@ -723,7 +744,7 @@ def test():
         test_exec_closes(demo)
         test_exec_writes(demo, other)
         test_next_job([f"{top}/job" for top in both])
-        test_large_job([f"{top}/large" for top in both])
+        test_large_job([f"{top}/large" for top in both], demo.mount_pid())
         test_deadlock(both)
         for place in (0, 100000):  # in the metadata, and in objects
             test_count([f"{top}/count{place}" for top in both], place)
