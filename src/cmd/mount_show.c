@@ -112,9 +112,8 @@ void mount_describe(const struct mount_serve *serve, const struct session_seeds 
     const char *why_epoll = linux_reactor_why_epoll(reactor_self());
     add(text, "engine", "%s%s", why_epoll ? "epoll: " : "io_uring", why_epoll ? why_epoll : "");
     add(text, "visits", "%s",
-        load->has_own_place
-            ? "by a place of its own"
-            : "by the places of users: it may not mount, nor make a user namespace");
+        load->has_own_place ? "by a place of its own"
+                            : "by the places of users, which is less coherent");
     add(text, "session", "%llu", (unsigned long long)client_session(client));
     add(text, "metrics", "%s", metrics_url[0] ? metrics_url : "are not served");
     add(text, "open files", "%u", stats.open_files);

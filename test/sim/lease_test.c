@@ -78,6 +78,13 @@ static int get_mode(struct kernel *kernel, struct call *call)
     return result;
 }
 
+/* A file that has gone has no links. */
+static int count_links(struct kernel *kernel, struct call *call)
+{
+    const int result = get_mode(kernel, call);
+    return result == -ESTALE || result == -ENOENT ? 0 : result;
+}
+
 static int check_mode(struct kernel *kernel, struct call *call)
 {
     return kernel_checked_mode(kernel, call->ino, &call->mode);
@@ -125,8 +132,9 @@ static void removed(struct run *run)
         const struct call file = {.place = place_in(run->dirs[0], name), .mode = S_IFREG | 0644};
         (void)on(run, 0, make, file);
         wait_ns(run, REST_NS);
-        (void)on(run, 0, look, file);
+        const struct call found = on(run, 0, look, file);
         (void)on(run, 1, take_away, file);
+        expect(run, on(run, 0, count_links, found).links == 0, "a removed file still has a link");
         expect(run, on(run, 0, look, file).result == -ENOENT, "a removed name is still there");
     }
 }
