@@ -150,7 +150,7 @@ X(META_MOVE_VOLATILE, "halves", 2, "two moves of directories make a cycle at a l
 X(META_BORN_EARLY, "cold", 2, "a void snapshot makes a good one lose a file")
 X(META_BORDER_HIDES, "past", 1, "an empty directory hides one in which a volume has begun")
 X(META_PAST_LOST, "snapshot", 8, "a row changes and what a snapshot sees of it is not kept")
-X(META_LATER_UNTOLD, "snapshot", 60, "who comes while a snapshot is taken keeps writes back")
+X(META_LATER_UNTOLD, "snapshot", 6, "who comes while a snapshot is taken keeps writes back")
 X(NET_STAMP_UNHEARD, "net-stamp", 1, "what was done after something else gets an earlier stamp")
 X(META_CLONE_UNFLUSHED, "clone", 60, "names lead to inodes that a loss of all power takes")
 X(META_CLONE_UNCONFIRMED, "clone", 32, "a clone begins on a snapshot that is being removed")

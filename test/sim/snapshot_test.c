@@ -37,6 +37,7 @@ enum {
     CHANGES = 14, /* between two snapshots */
     COUNTS = 24,  /* snapshots of the second part */
 };
+#define AWAY_NS     (1500 * NS_PER_MS)
 #define PATIENCE_NS (20 * NS_PER_S)
 
 struct run;
@@ -64,8 +65,9 @@ struct run {
     uint32_t changes;
     uint64_t counts[MOUNTS];
     uint32_t compared;
-    bool small; /* files, in the second part */
-    bool mute;  /* while snapshots are taken, one mount is cut off, so that it takes long */
+    bool small;       /* files, in the second part */
+    bool mute;        /* while snapshots are taken, one mount is cut off, so that it takes long */
+    uint64_t back_ns; /* the first mount has no file open until then, and keeps it open after */
     const char *failed;
     int error;
     bool stops;
@@ -257,6 +259,8 @@ static may_yield bool open_again(struct run *run, struct mount *mount)
     CHECK(client_release(mount->file));
     mount->file = NULL;
     fiber_sleep((25 + below(run, 30)) * NS_PER_MS);
+    if (run->back_ns != 0)
+        fiber_sleep_until(run->back_ns);
     CHECK(client_open(mount->client, &writes, mount->ino, &mount->file));
     return !run->failed;
 }
@@ -273,7 +277,8 @@ static void count_fiber(void *arg)
             continue;
         }
         uint64_t next = counts[mount->index] + 1;
-        if (mount->index == 0 && run->mute && !open_again(run, mount))
+        const bool stays = run->back_ns != 0 && env_now_ns() >= run->back_ns;
+        if (mount->index == 0 && run->mute && !stays && !open_again(run, mount))
             break;
         struct buf *buf = buf_new(sizeof next);
         memcpy(buf->data, &next, sizeof next);
@@ -335,9 +340,14 @@ static void count_take_fiber(void *arg)
     char path[32];
     for (uint32_t i = 0; i < COUNTS && !run->failed; i++) {
         fiber_sleep(below(run, 200) * NS_PER_MS);
+        if (run->mute && i == 0) { /* the first mount comes while this one is taken */
+            run->back_ns = env_now_ns() + AWAY_NS + 100 * NS_PER_MS;
+            fiber_sleep(AWAY_NS);
+        }
         uint64_t before = run->counts[1];
         sim_isolate(run->mounts[MOUNTS + 1].host, run->mute);
         take(run, i);
+        run->back_ns = 0;
         sim_isolate(run->mounts[MOUNTS + 1].host, false);
         (void)snprintf(path, sizeof path, "/v/.snapshots/s%u", i);
         uint64_t first = count_in(run, path, 0), second = count_in(run, path, 1);
