@@ -587,7 +587,7 @@ def foreground(demo, name, options, **how):
     os.mkdir(mnt := f"{demo.base}/{name}")
     with subprocess.Popen([CLAUDEFS, "mount", "--foreground", demo.status()["nodes"][0]["addr"], mnt, "-o", options], **how) as keeper:
         try:
-            wait_for(lambda: os.path.ismount(mnt), 10, f"the mount {name}")
+            wait_for(lambda: os.path.ismount(mnt), 10, f"the mount {name}", step=0.0002)
             yield mnt, keeper.pid
         finally:
             run("umount", "-f", "-l", mnt, ok=None)
@@ -598,6 +598,13 @@ def goes_on(mnt, keeper):
     os.kill(cluster.child(keeper), signal.SIGKILL)
     making = subprocess.Popen(["mkdir", f"{mnt}/by-{os.path.basename(mnt)}"])
     wait_for(lambda: making.poll() == 0, 20, f"the next daemon to serve {mnt}")
+
+
+def killed_at_once(demo):
+    """The first daemon dies after its first answer."""
+    for number in range(10):
+        with foreground(demo, f"young{number}", "rw", stderr=subprocess.DEVNULL) as mount:
+            goes_on(*mount)
 
 
 def odd_parents(demo):
@@ -773,6 +780,7 @@ def test():
     log_refused(demo)
     cache_changed(demo)
     odd_parents(demo)
+    killed_at_once(demo)
     if os.geteuid() == 0:
         gives_up_elsewhere(demo)
         planted(demo)

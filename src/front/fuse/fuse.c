@@ -708,11 +708,11 @@ static may_yield void front_start(struct fuse_front *front, bool resumes)
     if (front->result < 0)
         return;
     front->notifier.device_number = fuse_keep_device(options->keep);
-    fuse_visit_start(front, resumes);
     int result = fuse_readahead_set(front->notifier.device_number);
     if (result < 0)
         log_debug("fuse-readahead", "error=%s effect=\"the kernel's default\"", error_name(result));
-    fuse_keep_tell(options->keep, -1);
+    fuse_keep_tell(options->keep, -1); /* before any wait, since programs are served already */
+    fuse_visit_start(front, resumes);
     if (options->ready)
         options->ready(options->context);
 }
