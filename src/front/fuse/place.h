@@ -26,7 +26,7 @@ struct fuse_place {
 must_check int fuse_place_init(struct fuse_place *place, const char *mountpoint, int device);
 
 /* Make the place. number: the mount's minor device number. False: this process has no way to.
- * The calling thread has the device no more afterwards. */
+ * The calling thread closes its copy of the device, unless Linux is older than 5.9. */
 must_check bool fuse_place_make(struct fuse_place *place, uint32_t number);
 /* Wait until the table of mounts has no other place of the mount. Then give this one up. */
 void fuse_place_keep(const struct fuse_place *place, uint32_t number);

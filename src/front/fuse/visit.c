@@ -24,7 +24,7 @@
  * To learn that a call has ended, it takes the lock and is refused at once (latch.c). Such a visit
  * *passes*. It may go by the descriptor of the caller, so no request works under its lock.
  *
- * Handles need CAP_DAC_READ_SEARCH. Without it, the notifier finds a file by a secret name. It
+ * Handles need rights (visitor.c). Without them, the notifier finds a file by a secret name. It
  * cannot find a directory so: the kernel would move it to that name. A lookup needs the lock of its
  * directory. So these names lie in the *lobby*, a directory of ours with a secret name in the root.
  *
@@ -35,10 +35,10 @@
  *     one that waits to pass.
  * V3. A request that waits for a visit does not count among those that are served. A daemon that
  *     ends reads the visit's own requests no more, so it must not wait for that one.
- * V4. The call has ended before the program has its answer. It would keep the mount busy.
+ * V4. The call has ended before the program has its answer. It may keep a user's place busy.
  * V5. An unlink in the root has its lock, and may wait for our lock of a file. A visit needs the
  *     root's lock only if the kernel lacks the lobby. The kernel keeps it while a visit by a name
- *     is under way, and for as long as the notifier has a place of its own (place.c).
+ *     is under way, and from the first such visit for as long as the notifier keeps a place.
  * V6. The visits of an inode have different names. Linux would merge their lookups.
  * V7. A visit keeps the file system alive after an unmount. So one that nobody waits for does not
  *     wait long for servers. It is *given up* then. Nobody joins it, and V2 does not count it.

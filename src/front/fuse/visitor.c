@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 /* The system calls of a visit: how a thread of the notifier gets to an inode.
  *
- * Problem. A visit (visit.c) has to get to an inode without its names. Only root may open handles.
+ * Problem. A visit (visit.c) has to get to an inode without its names. Handles need rights.
  *
  * Way. The visitor takes the first of three ways that is open.
  *
