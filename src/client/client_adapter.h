@@ -123,9 +123,9 @@ enum client_use client_file_used(const struct client_file *file);
 /* Call just before client_file_use, if the file will be read and written by way of pages. */
 may_yield void client_file_will_mix(struct client_file *file);
 void client_file_use(struct client_file *file, enum client_use use);
-/* Call once after that. May the adapter go on with the pages that it has cached of the file? */
+/* Call after that. May the adapter go on with the pages that it has cached of the file? */
 bool client_pages_same(struct client_file *file);
-/* If not, it has dropped them by now: the program's open has returned. */
+/* If not, it has dropped them by now: by itself, or the program's open has returned. */
 void client_pages_renewed(const struct client_file *file);
 /* O_NOATIME. quiet: the file's reads change no time of access. */
 void client_file_quiet(struct client_file *file, bool quiet);

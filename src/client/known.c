@@ -44,7 +44,7 @@
  * K9. An inode is unwatched for half a lease, so that the time of a read arrives in the other half
  *     (accessed.c). Any recall ends that, and so does a new map: it may name another primary.
  * K10. A kernel drops old pages in the thread that opens, at any time after the answer. So further
- *     opens drop them, too, until one of these opens has returned.
+ *     opens drop them, too, until one of these opens has returned, or the adapter has dropped them.
  *
  * With believe_ns (relaxed mounts) there are no leases: answers are used for that long. Commands
  * take none, either (client_options.brief): servers name those who have leases in their tables,

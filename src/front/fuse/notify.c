@@ -357,6 +357,15 @@ void fuse_clear_pages(struct fuse_request *request, uint64_t ino)
     fuse_drop_ends(request->front, &drop);
 }
 
+void fuse_drop_for_open(struct fuse_request *request)
+{
+    struct fuse_drop drop;
+    fuse_drop_begins(request->front, &drop, request->head.nodeid);
+    drop.for_open = true;
+    fuse_forget_pages(request, drop.ino, 0, 0);
+    fuse_drop_ends(request->front, &drop);
+}
+
 void fuse_drop_attr(struct fuse_front *front, uint64_t ino)
 {
     (void)forget_inode(front, front->devices[0], ino, -1, 0);
@@ -546,6 +555,22 @@ bool fuse_is_clearing(const struct fuse_front *front, uint64_t ino)
             return true;
     }
     return false;
+}
+
+static bool drops_for_open(const struct fuse_front *front, uint64_t ino)
+{
+    const struct fuse_drop *drop;
+    list_for_each (drop, &front->drops, link) {
+        if (drop->ino == ino && drop->for_open)
+            return true;
+    }
+    return false;
+}
+
+void fuse_await_open_drops(struct fuse_request *request)
+{
+    while (drops_for_open(request->front, request->head.nodeid))
+        (void)waitq_wait(&request->front->dropped, 0); /* it began when nobody read */
 }
 
 static may_yield void await_drops(struct fuse_front *front, uint64_t ino, bool but_visits)

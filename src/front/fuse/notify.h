@@ -31,6 +31,10 @@ void fuse_read_parks(struct fuse_front *front, struct fuse_passage *read);
 may_yield void fuse_clear_pages(struct fuse_request *request, uint64_t ino);
 /* Is that under way? */
 bool fuse_is_clearing(const struct fuse_front *front, uint64_t ino);
+/* Drop all pages of the file that the request opens. */
+may_yield void fuse_drop_for_open(struct fuse_request *request);
+/* Wait until no other open of that file does so. */
+may_yield void fuse_await_open_drops(struct fuse_request *request);
 /* Tell the kernel that the file has so many bytes at least, and wait until it knows. size > 0.
  * False: it does not have the inode, or has not said so in time. */
 may_yield bool fuse_send_size(struct fuse_front *front, uint64_t ino, uint64_t size);
@@ -77,6 +81,7 @@ struct fuse_drop {
     uint64_t ino;
     bool by_visit;
     bool clears;
+    bool for_open;
 };
 void fuse_drop_begins(struct fuse_front *front, struct fuse_drop *drop, uint64_t ino);
 void fuse_drop_ends(struct fuse_front *front, struct fuse_drop *drop);

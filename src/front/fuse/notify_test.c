@@ -367,8 +367,7 @@ static void reopen_body(void)
     const struct fuse_open_in open = {.flags = O_RDONLY | O_NOATIME};
     begin();
     kernel_create(0);
-    const struct fuse_release_in release = {.fh = test.fh};
-    kernel_send(FUSE_RELEASE, test.ino, &release, sizeof release);
+    kernel_close();
     other_mount_resizes(9000);
     CHECK(kernel_ask_in_vain(0) == 0);
     for (uint32_t opens = 0; opens < 2; opens++) {
@@ -380,6 +379,45 @@ static void reopen_body(void)
     kernel_send(FUSE_READ, test.ino, &read, sizeof read);
     kernel_send(FUSE_OPEN, test.ino, &open, sizeof open);
     CHECK(test.keeps);
+}
+
+static void open_first(void *arg)
+{
+    const struct fuse_open_in open = {.flags = O_RDONLY};
+    kernel_send_as(FUSE_OPEN, test.ino, OTHERS, slice_of(&open, sizeof open));
+}
+
+static void unlock_pages_soon(void *arg)
+{
+    fiber_sleep(NS_PER_S);
+    test.locked_pages = 0;
+}
+
+/* Old pages of a large file go before the first open has its answer. No open drops them again. */
+static void crowd_body(void)
+{
+    const struct fuse_open_in open = {.flags = O_RDONLY};
+    begin();
+    kernel_create(0);
+    kernel_close();
+    other_mount_resizes(2 * FUSE_IO_MAX);
+    test.pages = (1u << PAGES) - 1;
+    kernel_send(FUSE_OPEN, test.ino, &open, sizeof open);
+    CHECK(test.keeps && test.pages == 0);
+
+    kernel_close();
+    other_mount_resizes(3 * FUSE_IO_MAX);
+    test.pages = (1u << PAGES) - 1;
+    test.locked_pages = 1; /* so the drop takes its time */
+    fiber_spawn("unlock", unlock_pages_soon, NULL);
+    fiber_spawn("open", open_first, NULL);
+    fiber_sleep(NS_PER_S / 2);
+    kernel_send(FUSE_OPEN, test.ino, &open, sizeof open);
+    CHECK(test.keeps && test.pages == 0);
+
+    other_mount_resizes(4 * FUSE_IO_MAX); /* beside readers, a drop could take long */
+    kernel_send(FUSE_OPEN, test.ino, &open, sizeof open);
+    CHECK(!test.keeps);
 }
 
 static void read_page(void *arg)
@@ -430,6 +468,7 @@ static void drops_go_around_parked_reads(void **state)
 static void reopens(void **state)
 {
     fake_play(23, reopen_body);
+    fake_play(23, crowd_body);
 }
 
 int main(void)

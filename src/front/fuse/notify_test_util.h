@@ -199,11 +199,16 @@ static void begin(void)
     test.front.devices[0] = &test.device;
 }
 
-static void kernel_reopen(uint32_t flags)
+static void kernel_close(void)
 {
     const struct fuse_release_in release = {.fh = test.fh};
-    const struct fuse_open_in open = {.flags = flags};
     kernel_send(FUSE_RELEASE, test.ino, &release, sizeof release);
+}
+
+static void kernel_reopen(uint32_t flags)
+{
+    const struct fuse_open_in open = {.flags = flags};
+    kernel_close();
     fiber_sleep(RELEASED_NS);
     kernel_send(FUSE_OPEN, test.ino, &open, sizeof open);
 }

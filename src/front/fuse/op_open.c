@@ -135,6 +135,42 @@ static uint32_t access_of(uint32_t flags)
     return flags & O_APPEND ? access | META_APPENDS : access;
 }
 
+static bool is_only_user(const struct client_file *file)
+{
+    for (enum client_use use = CLIENT_USE_READ; use < CLIENT_USES; use++) {
+        if (client_file_beside(file, use))
+            return false;
+    }
+    return true;
+}
+
+/* The ranks of a job open one file at once. If the kernel dropped old pages for each of them (K10
+ * in client/known.c), a late one would wait for the reads of the others, and drop what they bring.
+ * So the first open has the pages dropped before its answer, and the others wait for that. Nobody
+ * reads yet, so the drop is short. True: the kernel may keep its pages now. */
+static may_yield bool renew_pages(struct fuse_request *request, struct client_file *file)
+{
+    if (is_only_user(file)) {
+        fuse_drop_for_open(request);
+        client_pages_renewed(file);
+    }
+    fuse_await_open_drops(request);
+    return client_pages_same(file);
+}
+
+static may_yield void open_large(struct fuse_request *request, struct client_file *file,
+                                 struct fuse_open_out *out)
+{
+    if (out->open_flags & FOPEN_KEEP_CACHE) { /* as reads_again says */
+        const struct file_time before =
+            client_access_time(request->front->client, request->head.nodeid);
+        client_read_elsewhere(file);
+        fuse_was_read(request, before);
+    } else if (!(out->open_flags & FOPEN_DIRECT_IO) && renew_pages(request, file)) {
+        out->open_flags |= FOPEN_KEEP_CACHE;
+    }
+}
+
 int fuse_op_open(struct fuse_request *request)
 {
     struct fuse_open_in in;
@@ -183,12 +219,8 @@ int fuse_op_open(struct fuse_request *request)
         fuse_latch_await(request);                   /* Z2 in latch.c */
         fuse_await_growth(request->front, attr.ino); /* G3 in sizes.c */
     }
-    if ((in.flags & O_ACCMODE) == O_RDONLY && (out.open_flags & FOPEN_KEEP_CACHE) &&
-        is_large(file)) {
-        const struct file_time before = client_access_time(request->front->client, attr.ino);
-        client_read_elsewhere(file);
-        fuse_was_read(request, before);
-    }
+    if ((in.flags & O_ACCMODE) == O_RDONLY && is_large(file))
+        open_large(request, file, &out);
     result = fuse_reply(request, &out, sizeof out);
     return result < 0 ? open_undo(request, out.fh, result) : 0;
 }
