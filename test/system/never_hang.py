@@ -197,13 +197,17 @@ def at_once(calls):
     return call
 
 
-def many_locked(path):
+def many_open(path, then=lambda fd: None):
     """One call closes them all, as the end of a program does."""
     fds = [os.open(f"{path}/{i}", os.O_RDWR | os.O_CREAT) for i in range(CROWD)]
     for fd in fds:
-        fcntl.lockf(fd, fcntl.LOCK_EX)
+        then(fd)
     together = [fcntl.fcntl(fd, fcntl.F_DUPFD, 512) for fd in fds]
     return lambda: os.closerange(together[0], together[-1] + 1)
+
+
+def many_locked(path):
+    return many_open(path, lambda fd: fcntl.lockf(fd, fcntl.LOCK_EX))
 
 
 def renames(path):
@@ -494,6 +498,14 @@ def place_freed(mount, closing, storing):
     killer.join()
 
 
+def closes_of_next_daemon(closing, killed):
+    """It has never reached a server, so it knows nothing of these files."""
+    closing.begin()
+    outcome = closing.end(4 * IO_TIMEOUT)
+    check(outcome == "ok" and closing.seconds < AT_ONCE, f"closes: {outcome} after {closing.seconds:.2f} s")
+    all_die([killed], "the next daemon")
+
+
 def daemon_stopped(demo, mount):
     """It is stopped for longer than io_timeout, while bytes wait behind changes of a delegated directory."""
     path, servers, daemon = tempfile.mkdtemp(dir=mount.path), demo.pids(mount=False), cluster.child(mount.pid)
@@ -516,18 +528,20 @@ def test():
     demo = Cluster(mount=False, size="1G")
     demo.addresses = ",".join(node["addr"] for node in demo.status()["nodes"])
     mounts = [Mount(demo, name) for name in ("used", "idle", "stopped", "open", "replaced", "dying")]
-    mounts += [Mount(demo, "relaxed", "coherence=lazy:60,nodelegate"), Mount(demo, "freed")]
+    mounts += [Mount(demo, "relaxed", "coherence=lazy:60,nodelegate"), Mount(demo, "freed"), Mount(demo, "closing")]
     try:
         daemon_stopped(demo, mounts[0])
         for how in ("stopped", "cut off", "killed"):
             outage(demo, mounts[0], how)
         programs, crowds = start(mounts[5].path, CALLS), start(mounts[6].path, CROWDS)
         pair = start(mounts[7].path, [call for call in CALLS if call[0] in ("close", "msync-0")])
+        closers = start(mounts[8].path, [("closes", many_open, ["ok"]), ("locked", many_locked, ["ok"])])
         file = open(os.path.join(mounts[3].path, "file"), "wb", buffering=0)
         file.write(os.urandom(MIB))
         df(mounts[4].path, "before its daemon dies")
         away(demo, "stopped")
         os.kill(cluster.child(mounts[4].pid), signal.SIGKILL)
+        os.kill(cluster.child(mounts[8].pid), signal.SIGKILL)
         df(mounts[4].path, "the next daemon", limit=2 * AT_ONCE)  # it has yet to learn that servers are silent
         with concurrent.futures.ThreadPoolExecutor(len(mounts)) as pool:
             ends = [pool.submit(mounts[0].end, "umount", ["umount"]),
@@ -541,6 +555,7 @@ def test():
             all_end(programs, "daemons die")
         all_end(crowds, "crowds")
         place_freed(mounts[7], *pair)
+        closes_of_next_daemon(*closers)
     finally:
         network(True)
         for mount in mounts:

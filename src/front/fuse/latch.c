@@ -15,7 +15,8 @@
  *     close waits, too. Else the zeroes would cover what another mount has written meanwhile.
  * Z2. An open for reading and writing waits for the latch. Else the kernel might throw away what is
  *     stored through a new mapping.
- * Z3. A close waits for the visit. That would keep the mount busy.
+ * Z3. A close waits for the visit. That would keep the mount busy. But a visit needs a server. So
+ *     a close leaves the latch to the RELEASE if the mount is cut off, or if its time is over.
  *
  * Crash. The next daemon latches all files that are open for writing. A recall waits only a
  * moment for such a latch (H20 in client/held_recall.c).
@@ -27,6 +28,7 @@
 #include "base/hash.h"
 #include "base/mem.h"
 #include "front/fuse/fuse_internal.h"
+#include "front/fuse/patience.h"
 #include "front/fuse/visit.h"
 
 #define LOOK_NS  (20 * NS_PER_MS)  /* then we look whether the latch has gone in another way */
@@ -59,13 +61,21 @@ void fuse_latch_passed(const struct fuse_request *request, uint64_t ino)
         client_append_ended(request->front->client, ino);
 }
 
-static may_yield void visit_until_unlatched(struct fuse_front *front, uint64_t ino)
+/* Z3 */
+static bool may_close_wait(const struct fuse_request *request)
+{
+    return !fuse_is_cut_off(request->front) && !client_is_due(request->patience.until_ns);
+}
+
+/* flush: the request that waits, if it is a FLUSH; else NULL. */
+static may_yield void visit_until_unlatched(struct fuse_front *front, uint64_t ino,
+                                            const struct fuse_request *flush)
 {
     const uint64_t end_ns = env_now_ns() + ENDED_NS;
     const struct fuse_latch *row = row_of(front, ino);
     int result = -ERR_TIMED_OUT;
     while (result == -ERR_TIMED_OUT && env_now_ns() < end_ns) {
-        if (!client_is_latched(front->client, ino))
+        if (!client_is_latched(front->client, ino) || (flush && !may_close_wait(flush)))
             return;
         const uint32_t writer = row->ino == ino ? row->thread : 0;
         result = fuse_visit_pass(front, ino, writer, env_now_ns() + LOOK_NS);
@@ -83,7 +93,14 @@ void fuse_latch_await(const struct fuse_request *request)
     const struct fuse_latch *row = row_of(front, ino);
     if (row->ino == ino && row->thread != 0 && row->thread == request->head.pid)
         unlatch(front, ino);
-    visit_until_unlatched(front, ino);
+    visit_until_unlatched(front, ino, request->head.opcode == FUSE_FLUSH ? request : NULL);
+}
+
+void fuse_latch_closes(const struct fuse_request *request)
+{
+    fuse_latch_await(request);
+    if (may_close_wait(request))
+        fuse_visit_await(request->front, request->head.nodeid);
 }
 
 /* The client ends the wait for a call that stands still. */
@@ -118,7 +135,7 @@ static may_yield void waiter_fiber(void *arg)
     fuse_serving_resumes(waiter->front); /* a visit takes us for a request */
     while (waiter->is_asked) {
         waiter->is_asked = false;
-        visit_until_unlatched(waiter->front, waiter->ino);
+        visit_until_unlatched(waiter->front, waiter->ino, NULL);
         visit_until_appended(waiter->front, waiter->ino);
     }
     fuse_serving_pauses(waiter->front);

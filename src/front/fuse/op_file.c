@@ -38,6 +38,8 @@ static may_yield int find_file(const struct fuse_request *request, uint64_t fh, 
     if (!closes && client_lock_lost(file))
         return -EIO;
     *ret_file = file;
+    if (request->head.opcode == FUSE_FLUSH) /* it needs no server, unless it gives locks back */
+        return 0;
     const int result = client_file_ready(file);
     return closes ? 0 : result; /* the kernel does not ask again */
 }
@@ -395,6 +397,13 @@ int fuse_op_write(struct fuse_request *request)
 
 /* close(2). Writes are answered when they are done, and servers ask for the rest when they need it
  * (client_serve_recall): only locks are left to wait for. */
+/* A thread that was killed in close_range(2) goes on with all its descriptors before it exits. */
+static bool is_dying(const struct fuse_request *request)
+{
+    return fuse_caller_exits(request) ||
+           (fuse_is_cut_off(request->front) && fuse_caller_wish(request) == FUSE_KILLED);
+}
+
 int fuse_op_flush(struct fuse_request *request)
 {
     struct fuse_flush_in in;
@@ -402,14 +411,13 @@ int fuse_op_flush(struct fuse_request *request)
     int result = take_file(request, &in, sizeof in, &file);
     if (result < 0)
         return result;
-    if (client_has_locks(file, in.lock_owner) && fuse_caller_exits(request))
+    if (client_has_locks(file, in.lock_owner) && is_dying(request))
         fuse_patience_ends(request);
     result = client_file_error(file);
     client_unlock(file, in.lock_owner);
-    if (client_file_access(file) & META_WRITES) { /* Z3 in latch.c */
+    if (client_file_access(file) & META_WRITES) {
         fuse_append_closed(request);
-        fuse_latch_await(request);
-        fuse_visit_await(request->front, request->head.nodeid);
+        fuse_latch_closes(request);
     }
     file = fuse_handle_find(&request->front->handles, in.fh); /* the program may have died */
     if (file)

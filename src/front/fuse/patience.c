@@ -112,7 +112,7 @@ bool fuse_is_of_df(const struct fuse_request *request)
                                      request->head.nodeid == client_root(request->front->client));
 }
 
-static bool is_cut_off(const struct fuse_front *front)
+bool fuse_is_cut_off(const struct fuse_front *front)
 {
     return map_client_cut_off_ns(client_map(front->client)) < UINT64_MAX;
 }
@@ -120,7 +120,7 @@ static bool is_cut_off(const struct fuse_front *front)
 /* W1 */
 static uint64_t least_end_ns(const struct fuse_front *front)
 {
-    return env_now_ns() + (is_cut_off(front) ? 0 : LEAST_NS);
+    return env_now_ns() + (fuse_is_cut_off(front) ? 0 : LEAST_NS);
 }
 
 static bool has_pages(const struct fuse_request *request)
@@ -192,7 +192,7 @@ void fuse_patience_begin(struct fuse_request *request)
     const bool is_earlier = request->since_ns < front->resumed_ns && !options->hard;
     uint64_t until_ns =
         is_earlier ? fuse_silence_await(request) : request->since_ns + options->io_timeout_ns;
-    if (is_cut_off(front) && !has_pages(request))
+    if (fuse_is_cut_off(front) && !has_pages(request))
         until_ns = MIN(until_ns, outage_ns(request) + options->io_timeout_ns);
     /* A wait for a lock drops it when a server has answered. */
     request->patience.until_ns =
@@ -224,7 +224,7 @@ void fuse_patience_end(struct fuse_request *request)
         fuse_row(request->head.opcode)->shows)
         forget_changed(request);
     const uint64_t until_ns = request->patience.until_ns;
-    const bool is_over = client_is_due(until_ns) && is_cut_off(front);
+    const bool is_over = client_is_due(until_ns) && fuse_is_cut_off(front);
     if (is_over)
         front->outage = (struct fuse_waited){KERNEL, outage_ns(request), env_now_ns()};
     list_remove(&request->patient);

@@ -15,6 +15,8 @@ static inline bool fuse_is_release(uint32_t opcode)
 bool fuse_may_be_background(const struct fuse_request *request);
 /* Does df ask for it? That ends soon without servers (client/op_lookup.c). */
 bool fuse_is_of_df(const struct fuse_request *request);
+/* Does no leader of the map answer? (map_client_cut_off_ns) */
+bool fuse_is_cut_off(const struct fuse_front *front);
 /* The request does not wait much longer. */
 void fuse_patience_ends(struct fuse_request *request);
 /* What the signals of the calling thread say. */
