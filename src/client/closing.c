@@ -15,11 +15,16 @@
  *
  * ETXTBSY waits for hearings in the same way (client_check_use).
  *
+ * Linux names the owner of such a lock by the address of his file. It may give that address to the
+ * next open before the RELEASE. The old owner is then a *namesake* of the new one. A process that
+ * locks by a second file looks the same. Only a hearing tells them apart.
+ *
  * Invariants.
  * C1. A holder says that his lock stays only after a whole hearing that began after the caller's
  *     call. Until then he says "ask again". So a slow machine only delays the answer.
  * C2. Each question says how old the call is. So one hearing serves all questions of a call, also
  *     on a mount that always has closes under way.
+ * C3. A new owner does not inherit the ranges of a namesake, unless a hearing takes ENDING_NS.
  *
  * Limits. A refusal takes two more round trips. It stands without C1 if the holder's mount is
  * silent for LOCK_CHASE_NS, or the call is ENDING_NS old. An inode has one hearing at a time. */
@@ -84,6 +89,26 @@ bool client_has_heard(struct client_inode *inode, uint64_t open_id,
         fiber_spawn("client-hearing", hearing_fiber, hearing);
     }
     return false;
+}
+
+/* A lock of flock(2) is replaced as a whole, so nothing of it is inherited. */
+bool locker_may_be_namesake(const struct client_locker *locker, const struct client_file *file)
+{
+    return locker->is_closed && !locker->flock && locker->row->open_id != file->open_id;
+}
+
+void client_await_namesake(const struct client_file *file, const struct client_lock *lock)
+{
+    struct client *client = file->client;
+    const struct client_question question = client_question_of(0);
+    struct client_locker *locker;
+    while ((locker = locker_find(client, file->inode->ino, lock->owner, lock->flock)) &&
+           locker_may_be_namesake(locker, file) && !locker->row->ending) {
+        if (client_has_heard(file->inode, locker->row->open_id, &question))
+            locker->is_closed = false; /* he is the caller, and goes on by an open file */
+        else if (!client_wait(&client->locks.ended, question.called_ns + ENDING_NS))
+            return;
+    }
 }
 
 /* NULL: the owner has no lock. Good until the next yield. */

@@ -161,6 +161,11 @@ struct client_question client_question_of(uint64_t age_ns);
 struct client_inode;
 bool client_has_heard(struct client_inode *inode, uint64_t open_id,
                       const struct client_question *question);
+/* May he be another owner than the one who has his number and asks by this file (closing.c)? */
+bool locker_may_be_namesake(const struct client_locker *locker, const struct client_file *file);
+/* Wait until such a locker is known to be the lock's owner, or gives all back. */
+may_yield void client_await_namesake(const struct client_file *file,
+                                     const struct client_lock *lock);
 /* Answer LOCK_CALL_CLOSED. */
 may_yield int client_serve_closed(struct client *client, const struct wire_lock_call_req *req);
 /* Serve a server's LOCK_CALL (deadlock.c). */

@@ -103,7 +103,10 @@ static may_yield int locker_take(struct client_file *file, const struct client_l
 {
     struct client *client = file->client;
     const uint64_t deadline_ns = client_deadline_ns(client, env_now_ns());
+    const bool unlocks = lock->range.mode == RANGE_FREE;
     struct client_locker *locker;
+    if (!unlocks)
+        client_await_namesake(file, lock);
     while ((locker = locker_find(client, file->inode->ino, lock->owner, lock->flock)) &&
            locker->row->ending) {
         if (!client_wait(&client->locks.ended, deadline_ns))
@@ -114,8 +117,9 @@ static may_yield int locker_take(struct client_file *file, const struct client_l
     if (!locker)
         return -ENOLCK;
     locker->refs++;
-    locker_asks_by(locker, file->open_id);
-    if (lock->range.mode != RANGE_FREE) /* Linux names no process with an unlock */
+    if (!unlocks || !locker_may_be_namesake(locker, file)) /* C3 in closing.c */
+        locker_asks_by(locker, file->open_id);
+    if (!unlocks) /* Linux names no process with an unlock */
         locker->row->pid = lock->pid;
     file->locker = (struct locker_name){locker->owner, locker->number};
     *ret_locker = locker;

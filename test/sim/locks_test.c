@@ -263,6 +263,33 @@ static bool holder_stands_still(struct run *run)
     return closes_after(run, 10 * NS_PER_MS, true);
 }
 
+static void namesake_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct client_lock lock = {.owner = 2, .range = {.first = 100, .last = 199}};
+    CHECK(client_lock(run->files[0], &lock, NULL)); /* an unlock */
+    lock.range.mode = RANGE_EXCLUSIVE;
+    CHECK(client_lock(run->files[0], &lock, NULL));
+    run->done = true;
+}
+
+static void namesake_closes_fiber(void *arg)
+{
+    struct run *run = arg;
+    client_unlock(run->files[0], 2);
+    run->done = true;
+}
+
+/* The holder's file is closed. Another one locks with his number before the kernel tells of it. */
+static bool number_is_used_again(struct run *run)
+{
+    if (!on(run, 0, closes_fiber) || !on(run, 0, closes_last_fiber))
+        return false;
+    run->closed_ns = sim_now_ns(run->cluster.sim) + NS_PER_S;
+    return on(run, 0, namesake_fiber) && answers(run, 0, 2 * NS_PER_S) && on(run, 1, close_fiber) &&
+           on(run, 0, namesake_closes_fiber);
+}
+
 /* The lock stays. Its holder's kernel is slow, then it is never done, then his mount is silent. */
 static bool refusals_end(struct run *run)
 {
@@ -452,6 +479,7 @@ static bool run_seed(uint64_t seed, bool asked)
                  {all_die, "all servers die"},
                  {unlock_is_lost, "an unlock is lost"},
                  {owner_is_away, "the owner is away"},
+                 {number_is_used_again, "an owner's number is used again"},
                  {no_flush, "no flush"}};
     (void)asked;
     struct run *run = calloc(1, sizeof *run);
