@@ -311,7 +311,7 @@ static may_yield void ask_holder(struct meta_op *op, const struct range_owner *h
 }
 
 /* Theory in client/closing.c. A silent holder stays. One whose process is being replaced is asked
- * again. */
+ * again. So is one who has yet to find a new primary. */
 static may_yield uint32_t ask_closed(struct meta_op *op, const struct range_owner *holder,
                                      const struct wire_chase *chase)
 {

@@ -511,7 +511,8 @@ static bool is_gone(const struct meta_group *mg, uint64_t session, bool *ret_nev
 bool recall_awaits_return(struct meta_group *mg, uint64_t session, uint64_t deadline_ns)
 {
     bool never;
-    if (is_gone(mg, session, &never) || env_now_ns() + AWAY_NS >= deadline_ns)
+    const bool is_new = env_now_ns() < mg->strangers_ns; /* clients are still finding us */
+    if ((!is_new && is_gone(mg, session, &never)) || env_now_ns() + AWAY_NS >= deadline_ns)
         return false;
     fiber_sleep(AWAY_NS);
     return true;

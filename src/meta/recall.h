@@ -46,7 +46,7 @@ may_yield must_check bool recall_is_in_use(struct meta_group *mg, uint64_t ino, 
                                            uint32_t access, uint64_t deadline_ns);
 
 /* A message to the session has found no connection. Wait a moment, if its next process may come by
- * the deadline. False: it may not. */
+ * the deadline, or if it has yet to find a new primary. False: it may not come. */
 may_yield bool recall_awaits_return(struct meta_group *mg, uint64_t session, uint64_t deadline_ns);
 
 /* The session is granted something that a fence has to take away. An earlier fence does not. */

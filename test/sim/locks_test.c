@@ -357,6 +357,39 @@ static bool owner_is_away(struct run *run)
            on(run, 0, lock_fiber) && run->answer == -EAGAIN && on(run, 1, close_fiber);
 }
 
+static void resume_fiber(void *arg)
+{
+    struct run *run = arg;
+    fiber_sleep(100 * NS_PER_MS);
+    sim_pause(run->hosts[0], false);
+}
+
+/* The first call waits until the group has a primary. */
+static void lock_first_fiber(void *arg)
+{
+    struct run *run = arg;
+    const struct client_lock unlock = lock_of(1, RANGE_FREE);
+    CHECK(client_lock(run->files[1], &unlock, NULL));
+    fiber_spawn("resume", resume_fiber, run);
+    lock_fiber(run);
+}
+
+/* The holder has closed his file. The other mount reaches a new primary a moment before his. */
+static bool holder_comes_second(struct run *run)
+{
+    struct sim *sim = run->cluster.sim;
+    if (!on(run, 0, closes_fiber) || !on(run, 0, closes_last_fiber))
+        return false;
+    sim_run_for(sim, NS_PER_S); /* the lock is on disk */
+    run->closed_ns = sim_now_ns(sim);
+    sim_pause(run->hosts[0], true);
+    for (uint32_t i = 0; i < NODES; i++)
+        cluster_power_off(&run->cluster, i);
+    for (uint32_t i = 0; i < NODES; i++)
+        cluster_restart(&run->cluster, i);
+    return on(run, 1, lock_first_fiber) && run->answer == 0 && on(run, 1, close_fiber);
+}
+
 /* ---- cost ----------------------------------------------------------------------------------- */
 
 static void turns_fiber(void *arg)
@@ -480,6 +513,7 @@ static bool run_seed(uint64_t seed, bool asked)
                  {unlock_is_lost, "an unlock is lost"},
                  {owner_is_away, "the owner is away"},
                  {number_is_used_again, "an owner's number is used again"},
+                 {holder_comes_second, "the holder comes second"},
                  {no_flush, "no flush"}};
     (void)asked;
     struct run *run = calloc(1, sizeof *run);
