@@ -37,6 +37,9 @@ may_yield must_check int client_getlock(struct client_file *file, struct client_
 may_yield void client_unlock(struct client_file *file, uint64_t owner);
 /* That close may be the last one of the file, or its mapping may end later. */
 void client_locks_may_end(const struct client_file *file);
+/* The adapter will hear of no more closes. Give back the locks of the files for which it has called
+ * client_locks_may_end. What is left at the deadline ends with the session. */
+may_yield void client_locks_end_closed(struct client *client, uint64_t deadline_ns);
 bool client_has_locks(const struct client_file *file, uint64_t owner);
 /* Is one of them exclusive? Also true if he has so many that only servers know. */
 bool client_may_exclude(const struct client_file *file, uint64_t owner);

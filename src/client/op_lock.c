@@ -43,6 +43,7 @@
 #define CHECK_NS        NS_PER_S
 
 enum { CLOSE_TRIES = 4 }; /* others may take the lock and close it again, for ever */
+enum { ENDS_MAX = 128 };  /* at once, when a mount ends: each has a fiber */
 
 static const struct range_lock everything = {.last = RANGE_LAST_MAX};
 
@@ -478,6 +479,25 @@ void client_locks_close(struct client_file *file)
         if (!await_end(client, deadline_ns))
             break; /* its fiber goes on */
     }
+}
+
+/* As closing, for all files that may have been closed. */
+static bool closing_all(struct client *client)
+{
+    struct htable *lockers = &client->locks.lockers;
+    uint32_t count = 0;
+    for (struct htable_node *node = NULL;
+         count < ENDS_MAX && (node = htable_walk(lockers, node));) {
+        struct client_locker *locker = container_of(node, struct client_locker, node);
+        count += locker->is_closed && end_begin(locker);
+    }
+    return count > 0;
+}
+
+void client_locks_end_closed(struct client *client, uint64_t deadline_ns)
+{
+    while (env_now_ns() < deadline_ns && closing_all(client))
+        (void)waitq_wait(&client->locks.ended, deadline_ns); /* the loop looks */
 }
 
 /* ---- losses ------------------------------------------------------------------------------- */

@@ -627,6 +627,22 @@ def test_end_unheard(paths, keepers):
             fcntl.flock(asker, fcntl.LOCK_UN)
 
 
+def test_unmount(demo):
+    """A lock ends with a mapping, and the unmount follows before the mount has heard of that."""
+    libc = ctypes.CDLL(None)
+    libc.mmap.restype = ctypes.c_void_p
+    with open(f"{demo.mnt}/unmount", "wb") as asker, demo.second_mount(name="brief") as brief:
+        keeper = demo.keeper_pid("brief")
+        with open(f"{brief}/unmount", "rb") as holder:
+            fcntl.flock(holder, fcntl.LOCK_EX)
+            address = libc.mmap(None, 1, mmap.PROT_READ, mmap.MAP_SHARED, holder.fileno(), 0)
+        run("umount", "-l", brief)
+        with standing_still(cluster.child(keeper), 0.5):
+            libc.munmap(ctypes.c_void_p(address), 1)
+        wait_for(lambda: cluster.start_ticks(keeper) is None, 20, "the mount to end")
+        same(cluster.error_of(lambda: fcntl.flock(asker, fcntl.LOCK_EX | fcntl.LOCK_NB)), 0, "a lock after its mount's end")
+
+
 def test_daemons(paths, keepers, seconds=4):
     """No turn is lost while the daemons of both mounts are killed and upgraded all the time."""
     for flock in (False, True):
@@ -753,6 +769,7 @@ def test():
         test_daemon([f"{top}/daemon" for top in both], keepers)
         test_records([f"{top}/records" for top in both], keepers[0])
         test_end_unheard([f"{top}/unheard" for top in both], keepers)
+        test_unmount(demo)
         test_daemons([f"{top}/daemons" for top in both], keepers)
         test_sqlite([f"{top}/sqlite" for top in both])
         one, = programs([f"{demo.mnt}/time"])

@@ -691,8 +691,11 @@ static may_yield void front_drain(struct fuse_front *front)
     if (front->serving > 0)
         log_warn("fuse-end", "requests=%u effect=\"%s\"", front->serving,
                  front->leaves ? "left to the next daemon" : "abandoned");
-    if (!front->leaves && !kept_has_unsent(client_kept(front->client))) /* else another may go on */
-        client_leave(front->client);
+    if (front->leaves || kept_has_unsent(client_kept(front->client)))
+        return;              /* another daemon may go on */
+    if (front->serving == 0) /* an unmount drops the RELEASEs that we have not read */
+        client_locks_end_closed(front->client, env_now_ns() + END_WAIT_NS);
+    client_leave(front->client);
 }
 
 static may_yield void front_start(struct fuse_front *front, bool resumes)
