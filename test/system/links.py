@@ -14,8 +14,10 @@ from cluster import CLAUDEFS, check, note, run, server_pid, wait_for
 
 SERVERS, MOUNT, PORT = 3, 3, 7400  # the machine behind the servers has the mount
 STALL_MAX, CUT = 1.0, 2.0
+MPTCP_STALL_MAX = 1.5  # Linux decides that (ADR-0021). Without a second path, a call would wait for all of CUT.
 BACK_MAX = 4.0  # until connections are on the first link again (net/reach.c)
 MPTCP_ENABLED = "/proc/sys/net/mptcp/enabled"  # each network namespace has its own
+RTO_MIN = "/proc/sys/net/ipv4/tcp_rto_min_us"  # since Linux 6.11
 LINK_UP = 1.5  # the kernel may take a second to use an interface again
 WARM, PAUSE = 0.1, 0.05  # of the load
 
@@ -132,7 +134,9 @@ def multipath(names, mount, mnt):
     for machine, name in enumerate(names):
         network.inside(name, "ip", "mptcp", "limits", "set", "subflows", "2", "add_addr_accepted", "2")
         network.inside(name, "sh", "-c", "echo 1 >/proc/sys/net/mptcp/stale_loss_cnt")  # as ADR-0021 says
-        for link in range(2):  # and this, too
+        if os.path.exists(RTO_MIN):
+            network.inside(name, "sh", "-c", f"echo 50000 >{RTO_MIN}")
+        for link in range(2):  # and these, too
             own = ipaddress.ip_interface(f"{network.address(machine, link)}/24")
             network.inside(name, "ip", "route", "change", str(own.network), "dev", f"eth{link}", "src", str(own.ip),
                            "rto_min", "50ms")
@@ -153,7 +157,7 @@ def multipath(names, mount, mnt):
         network.drop(MOUNT, 0, False)
         load.stop()
     note(f"with MPTCP the longest call took {stall * 1000:.0f} ms; {len(kept)} of {len(before)} connections went on")
-    check(stall < STALL_MAX and kept, "MPTCP goes on by the second link")
+    check(stall < MPTCP_STALL_MAX and kept, "MPTCP goes on by the second link")
 
 
 def test():
