@@ -519,8 +519,8 @@ bool recall_awaits_return(struct meta_group *mg, uint64_t session, uint64_t dead
 }
 
 /* A mount whose process is being replaced is asked again. So is one that has yet to hear of closes
- * (C1 in client/closing.c). If a client does not answer in time, its registration counts: a program
- * may go on from its pages. */
+ * (C1 in client/closing.c). One behind a full link is waited for (net/pulse.c). If a client does
+ * not answer in time, its registration counts: a program may go on from its pages. */
 bool recall_is_in_use(struct meta_group *mg, uint64_t ino, uint64_t but, uint32_t access,
                       uint64_t deadline_ns)
 {
@@ -533,13 +533,15 @@ bool recall_is_in_use(struct meta_group *mg, uint64_t ino, uint64_t but, uint32_
     uint64_t end_ns = began_ns + TERM_NS;
     while (recalls.count > 0 && !used && !mg->dead && env_now_ns() < end_ns) {
         what.change = MAX(env_now_ns() - began_ns, 1u);
+        for (uint32_t i = 0; i < recalls.count; i++)
+            recalls.all[i].limit_ns = deadline_ns;
         tell_all(mg, &recalls, &what, (struct slice){0});
         uint32_t away = 0;
         for (uint32_t i = 0; i < recalls.count; i++) {
             const uint64_t session = recalls.all[i].session;
             const int status = recalls.all[i].status;
             bool never;
-            used |= status == -ETXTBSY || status == -ERR_TIMED_OUT;
+            used |= status == -ETXTBSY || status == -ERR_TIMED_OUT || status == -ERR_BUSY;
             if (status == -EAGAIN) {
                 used |= env_now_ns() >= deadline_ns;
                 end_ns = env_now_ns() + TERM_NS;

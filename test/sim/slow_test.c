@@ -5,6 +5,7 @@
  * note, and must see all of it. In one scene, the link's delay grows until no connection can be
  * made. In others the far mount stops or dies, or it hangs in the recall while it uses a fast link.
  * Then the near mount must not wait much longer than a lease.
+ * In two, the near mount runs a program that the far one has just closed. It must not get ETXTBSY.
  * In the last scene, eight programs of a new mount begin to read at once. Nothing is sent twice.
  * Virtual time; arguments: seeds. */
 #include <stdlib.h>
@@ -24,7 +25,7 @@ enum { READERS = 8 };
 #define FULL_NS   NS_PER_S           /* by then the server has had signs */
 #define FENCED_NS (1600 * NS_PER_MS) /* a lease, its margin, and a fence */
 
-enum fate { LIVES, LAGS, CROWDS, STOPS, DIES, HANGS };
+enum fate { LIVES, LAGS, CROWDS, STOPS, DIES, HANGS, CLOSES };
 
 static const struct scene {
     uint64_t bytes_per_ms; /* 0: the link is fast */
@@ -33,15 +34,15 @@ static const struct scene {
 } scenes[] = {
     {SLOW, false, LIVES}, {SLOW, true, LIVES},   {SLOWEST, false, LIVES}, {SLOWEST, true, LIVES},
     {SLOW, false, LAGS},  {SLOW, false, STOPS},  {SLOW, true, DIES},      {0, false, HANGS},
-    {0, true, HANGS},     {SLOW, false, CROWDS},
+    {0, true, HANGS},     {SLOW, false, CLOSES}, {SLOW, true, CLOSES},    {SLOW, false, CROWDS},
 };
 
 struct run {
     struct cluster cluster;
     const struct scene *scene;
-    struct client *far;
+    struct client *far, *near;
     struct client_file *note, *big; /* the far mount's */
-    uint64_t note_ino;
+    uint64_t note_ino, program_ino;
     uint64_t seen_bytes;
     uint64_t waited_ns;
     bool looked;
@@ -128,6 +129,44 @@ static void look_fiber(void *arg)
     run->looked = run->done = true;
 }
 
+/* The server has the writer's registration, and has to ask the far mount. */
+static void close_fiber(void *arg)
+{
+    struct run *run = arg;
+    const struct client_cred writer = {.access = META_WRITES | META_BY_PROGRAM};
+    struct client_file *program;
+    CHECK(client_open(run->far, &writer, run->program_ino, &program));
+    if (!run->failed)
+        client_file_lets_run(program);
+    run->done = true;
+}
+
+static void make_program_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct map_client *map;
+    struct client_file *file;
+    const struct client_place place = {CFS_ROOT_INO, slice_of("program", 7)};
+    run->near = cluster_client(&run->cluster, &map);
+    CHECK(client_create(run->near, &root, &place, S_IFREG | 0755, true, &file));
+    if (!run->failed) {
+        run->program_ino = client_file_ino(file);
+        CHECK(client_release(file));
+    }
+    run->done = true;
+}
+
+static void exec_fiber(void *arg)
+{
+    struct run *run = arg;
+    const struct client_cred runner = {.access = META_EXECS | META_BY_PROGRAM};
+    const uint64_t began_ns = env_now_ns();
+    struct client_file *program;
+    CHECK(client_open(run->near, &runner, run->program_ino, &program));
+    EXPECT(env_now_ns() > began_ns + FENCED_NS);
+    run->done = true;
+}
+
 static void set_link(struct sim *sim, uint64_t bytes_per_ms, uint64_t delay_ns)
 {
     struct sim_net_config config = *sim_net_config(sim);
@@ -146,10 +185,18 @@ static void play(struct run *run)
     sim_node_set_site(far, 1);
     set_link(sim, 0, MOMENT_NS);
     RUN_ON(far, make_fiber);
+    if (fate == CLOSES)
+        RUN_ON(near, make_program_fiber);
     sim_run_for(sim, 15 * NS_PER_S); /* the primary knows all open files by now */
+    if (fate == CLOSES)
+        RUN_ON(far, close_fiber);
     set_link(sim, run->scene->bytes_per_ms, MOMENT_NS);
     RUN_ON(far, write_fiber);
     sim_run_for(sim, lives ? 0 : FULL_NS);
+    if (fate == CLOSES) {
+        RUN_ON(near, exec_fiber);
+        return;
+    }
     if (fate == LAGS)
         set_link(sim, run->scene->bytes_per_ms, LAG_NS);
     if (fate == STOPS)
