@@ -489,12 +489,12 @@ def daemons_dying(mount):
     check(killed, "daemons were killed while calls waited")
 
 
-def place_freed(mount, closing, storing):
+def seat_freed(mount, closing, storing):
     """A RELEASE ends with its daemon. Linux then sends a writeback that it has held back."""
     all_end([closing], "before the writebacks")
     killer = threading.Timer(0.7 * IO_TIMEOUT, os.kill, (cluster.child(mount.pid), signal.SIGKILL))
     killer.start()
-    all_end([storing], "a place is freed")
+    all_end([storing], "a seat is freed")
     killer.join()
 
 
@@ -554,7 +554,7 @@ def test():
         with daemons_dying(mounts[5]):
             all_end(programs, "daemons die")
         all_end(crowds, "crowds")
-        place_freed(mounts[7], *pair)
+        seat_freed(mounts[7], *pair)
         closes_of_next_daemon(*closers)
     finally:
         network(True)

@@ -182,7 +182,7 @@ struct fuse_request {
     uint64_t looked_up;               /* hash of a LOOKUP's place; or 0 (sure.c) */
     bool lacks_lookup;                /* a removal was refused for want of one (owner.c) */
     uint64_t begun_ns;
-    uint64_t place_ns; /* in front->backgrounds: how old it may be (releases.c) */
+    uint64_t seat_ns;  /* in front->backgrounds: how old it may be (releases.c) */
     uint64_t since_ns; /* the same, or when an earlier one began that got no answer */
     bool replied;
     bool writes_back; /* it is a WRITE of what was stored into a mapping */

@@ -560,7 +560,7 @@ static void releases_of_a_job_are_awaited(void **state)
     fake_play(20, job_body);
 }
 
-/* Programs open and close files all the time, so the kernel never has a free place. */
+/* Programs open and close files all the time, so the kernel never has a free seat. */
 static void busy_body(void)
 {
     const uint64_t other = start();
@@ -580,7 +580,7 @@ static void later_releases_are_not_awaited(void **state)
     fake_play(20, busy_body);
 }
 
-/* Writebacks have all places for ever. They may be older than the close, but not for long. */
+/* Writebacks have all seats for ever. They may be older than the close, but not for long. */
 static void writebacks_body(void)
 {
     test.mapped = start();

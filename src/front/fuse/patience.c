@@ -24,9 +24,9 @@
  * W4. The reactor reads "stat" and "syscall" only of a thread that cannot be in the middle of an
  *     exec (aside.c). "status" takes no lock.
  * W5. The kernel has only FUSE_BACKGROUND_MAX reads of pages, writebacks and RELEASEs under way.
- *     Others wait there, and we do not know since when. If all these places were taken and no
+ *     Others wait there, and we do not know since when. If all these seats were taken and no
  *     server answers, the next ones have waited with the vain ones. A write(2) is never held back.
- *     A writeback that gets a place before any was vain has waited with the writes of its file.
+ *     A writeback that gets a seat before any was vain has waited with the writes of its file.
  * W6. A call may wait for several locks of the kernel, and so for any other call. So while no
  *     leader answers, all requests end with the oldest one, or with a vain one that they follow.
  *     Only the time since the leader's last answer counts, and only that of this daemon. Reads and

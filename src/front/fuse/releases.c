@@ -7,26 +7,26 @@
  *
  * Way. Linux has made the RELEASE before the close returns, unless a read ahead or a writeback
  * still has the file. Then it does so when it takes their answer. A RELEASE can wait in two places:
- * in the device, and in a queue for one of the FUSE_BACKGROUND_MAX *places* of such requests. So we
+ * in the device, and in a queue for one of the FUSE_BACKGROUND_MAX *seats* of such requests. So we
  * look until it can be in neither, and wait for the file's requests that have come by then. A
  * second round finds the RELEASE that one of them has caused.
  *
  *     nothing older waits in the kernel --> the file's requests in the background end --> once more
  *
- * A busy kernel may never have a free place. But its queue is in order: while the RELEASE waits
- * there, older requests have all places. So later ones do not count.
+ * A busy kernel may never have a free seat. But its queue is in order: while the RELEASE waits
+ * there, older requests have all seats. So later ones do not count.
  * - A RELEASE or a writeback may wait for any time. It is later if its file was opened later.
- * - Linux makes other READs and WRITEs only while a place is free. So they do not wait, and those
- *   are later that come after the device was empty. But threads may race for the last place.
+ * - Linux makes other READs and WRITEs only while a seat is free. So they do not wait, and those
+ *   are later that come after the device was empty. But threads may race for the last seat.
  *
  * Invariants.
  * Y1. If both rounds end, each RELEASE has been served whose close came before the question.
  * Y2. A round waits for no request that is known to be later.
  *
- * Limits. Programs that call msync(2) may keep all places taken for ever, and a writeback does not
+ * Limits. Programs that call msync(2) may keep all seats taken for ever, and a writeback does not
  * say when it was made. So after WRITEBACKS_NS they count like other WRITEs, and Y1 may fail. Y1
  * also needs that at most RACERS threads have lost a race. Over io_uring each core has a queue of
- * its own. Then the other cores must have at most RACERS places, and a round lasts as long as a
+ * its own. Then the other cores must have at most RACERS seats, and a round lasts as long as a
  * queue has no free entry. */
 #include "front/fuse/releases.h"
 
@@ -61,16 +61,16 @@ static bool may_have_waited(const struct fuse_request *request)
 void fuse_background_add(struct fuse_request *request)
 {
     struct fuse_front *front = request->front;
-    request->place_ns = request->begun_ns;
+    request->seat_ns = request->begun_ns;
     if (may_have_waited(request)) {
         const struct fuse_handle *row = fuse_handle_row(&front->handles, arguments_of(request).fh);
-        request->place_ns = row ? row->opened_ns : 0;
+        request->seat_ns = row ? row->opened_ns : 0;
     }
     list_push_back(&front->backgrounds, &request->background);
     front->background_count++;
 }
 
-/* Is a place left by the requests that may be older than empty_ns? The device is empty. */
+/* Is a seat left by the requests that may be older than empty_ns? The device is empty. */
 static bool has_passed(const struct fuse_front *front, uint64_t empty_ns)
 {
     const struct fuse_request *request;
@@ -80,7 +80,7 @@ static bool has_passed(const struct fuse_front *front, uint64_t empty_ns)
     const bool is_late = env_now_ns() >= empty_ns + WRITEBACKS_NS;
     list_for_each (request, &front->backgrounds, background) {
         const bool is_excused = is_late && request->head.opcode == FUSE_WRITE;
-        older += (is_excused ? request->begun_ns : request->place_ns) <= empty_ns;
+        older += (is_excused ? request->begun_ns : request->seat_ns) <= empty_ns;
     }
     return older + RACERS < FUSE_BACKGROUND_MAX;
 }
