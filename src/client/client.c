@@ -157,6 +157,7 @@ struct client *client_new(struct rpc *rpc, struct map_client *map,
     slots_init(&client->slots);
     client_throttles_init(client);
     htable_init(&client->inodes);
+    htable_init(&client->paged);
     lazy_init(&client->lazy);
     list_init(&client->changed);
     list_init(&client->lost);

@@ -127,6 +127,8 @@ void client_file_use(struct client_file *file, enum client_use use);
 bool client_pages_same(struct client_file *file);
 /* If not, it has dropped them by now: by itself, or the program's open has returned. */
 void client_pages_renewed(const struct client_file *file);
+/* The next open keeps no pages. Call it when the kernel forgets the inode: that frees memory. */
+void client_pages_forget(struct client *client, uint64_t ino);
 /* O_NOATIME. quiet: the file's reads change no time of access. */
 void client_file_quiet(struct client_file *file, bool quiet);
 /* Would a read change the time of access? Then an adapter that goes on with pages of the file says

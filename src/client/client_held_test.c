@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 /* Runs that test/model/held.pml has found, over servers that are played: a write lease at its end,
  * and the first open for reading and writing. And one of two sharers whose writes recall each
- * other's pages. */
+ * other's pages. A kernel keeps the pages of many files. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -162,6 +162,32 @@ static void request_beside_a_recall_of_pages_waits_for_no_turn(void **state)
     fake_play(12, dropping_body);
 }
 
+/* An open of a file with this number. Returns whether it may keep the pages. */
+static bool keeps_pages(struct client *client, uint64_t ino, uint64_t change)
+{
+    struct client_inode inode = {.ino = ino, .attr = {.ino = ino, .change = change}};
+    struct client_file file = {.client = client, .inode = &inode};
+    const bool same = client_pages_same(&file);
+    client_pages_renewed(&file);
+    return same;
+}
+
+/* K5 in known.c */
+static void epochs_body(void)
+{
+    enum { FILES = 4 * CLIENT_STATES };
+    struct client *client = fake_client(&options);
+    for (uint32_t epoch = 0; epoch < 4; epoch++) {
+        for (uint64_t ino = 1; ino <= FILES; ino++)
+            CHECK(keeps_pages(client, ino, 1 + epoch / 2) == epoch % 2);
+    }
+}
+
+static void many_files_keep_their_pages_until_they_change(void **state)
+{
+    fake_play(12, epochs_body);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -171,6 +197,7 @@ int main(void)
         cmocka_unit_test(attributes_go_with_the_lease),
         cmocka_unit_test(recall_of_pages_waits_for_no_write),
         cmocka_unit_test(request_beside_a_recall_of_pages_waits_for_no_turn),
+        cmocka_unit_test(many_files_keep_their_pages_until_they_change),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

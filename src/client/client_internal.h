@@ -84,7 +84,7 @@ struct client {
     struct client_dir_attr dir_attrs[CLIENT_DIR_ATTRS];
     uint64_t links_changed_ns;               /* the last link, unlink or rename of ours ended */
     struct client_state told[CLIENT_STATES]; /* the attributes that an adapter was told last */
-    struct client_state held[CLIENT_STATES]; /* the pages that it may have */
+    struct htable paged;                     /* the pages that it may have (known_pages.c) */
     struct client_recall recalled[CLIENT_RECALLS];
     struct client_own own[CLIENT_RECALLS]; /* by inode: our changing requests */
     uint32_t changing[CLIENT_RECALLS];     /* by inode: changes of attributes under way */

@@ -13,7 +13,7 @@
  *   bytes of a small file          client_inode.inline_data reads (K2)
  *   answers to changes of names    client.dir_attrs         GETATTR of their directory (K3, K4)
  *   names that were read ahead     ahead.c, a page's rest   LOOKUP, READDIR (K8)
- *   what an adapter was told       client.told, client.held whether it has to ask again (K5)
+ *   what an adapter was told       client.told, .paged      whether it has to ask again (K5)
  *
  * Invariants.
  * K1. Attributes never go back: an answer with an older change number is dropped, unless the
@@ -211,9 +211,9 @@ static bool is_our_small_write(const struct client_inode *inode, const struct me
            life_of(inode, &meta->call) == inode->attr_life;
 }
 
-static void carry_on(struct client_state *table, const struct client_inode *inode, uint64_t change)
+static void carry_on(const struct client_inode *inode, uint64_t change)
 {
-    struct client_state *row = &table[hash_u64(inode->ino) % CLIENT_STATES];
+    struct client_state *row = &inode->client->told[hash_u64(inode->ino) % CLIENT_STATES];
     if (row->ino == inode->ino && row->change == inode->attr.change)
         row->change = change;
 }
@@ -258,9 +258,9 @@ void known_learn_inode(struct client_inode *inode, const struct meta_call *meta,
         asked_ns < inode->attr_at_ns)
         return; /* a later answer has said the same */
     if (is_ours(inode, meta) || is_our_small_write(inode, meta))
-        carry_on(inode->client->told, inode, attr->change);
+        carry_on(inode, attr->change);
     if (is_ours(inode, meta))
-        carry_on(inode->client->held, inode, attr->change);
+        known_pages_carry_on(inode, attr->change);
     inode->news +=
         life != inode->attr_life || (attr->change != inode->attr.change && !is_ours(inode, meta));
     note_growth(inode, meta);
@@ -617,30 +617,4 @@ uint64_t client_keep_left_ns(struct client *client, uint64_t ino)
     if (!inode || !known_told(inode))
         return told_ns;
     return MAX(told_ns, keep_ns(client, ino, inode->attr.flags & ATTR_LEASED, inode->attr_at_ns));
-}
-
-void known_forget_pages(struct client *client, uint64_t ino)
-{
-    struct client_state *row = &client->held[hash_u64(ino) % CLIENT_STATES];
-    if (row->ino == ino)
-        row->ino = 0;
-}
-
-/* Pages are read only while the file is open. So they are as new as the last open, if nothing has
- * changed since. Where programs may store into them, that is not enough (held_open.c). */
-bool client_pages_same(struct client_file *file)
-{
-    const struct client_inode *inode = file->inode;
-    struct client_state *row = &file->client->held[hash_u64(inode->ino) % CLIENT_STATES];
-    if (!is_state(row, &inode->attr) || (inode->mixed_files > 0 && !held_pages_last(inode)))
-        *row = (struct client_state){inode->ino, inode->attr.change, .asked_ns = env_now_ns()};
-    file->drops_ns = row->asked_ns ? env_now_ns() : 0; /* K10 */
-    return file->drops_ns == 0 || (row->asked_ns < file->drops_ns && PLANT(CLIENT_DROP_ASSUMED));
-}
-
-void client_pages_renewed(const struct client_file *file)
-{
-    struct client_state *row = &file->client->held[hash_u64(file->inode->ino) % CLIENT_STATES];
-    if (row->ino == file->inode->ino && row->asked_ns <= file->drops_ns)
-        row->asked_ns = 0;
 }

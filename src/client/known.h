@@ -25,8 +25,8 @@ struct client_state {
     uint64_t ino;
     uint64_t change;
     struct file_time mtime;
-    uint64_t asked_ns; /* of pages: since when older ones are being dropped; 0: they are gone */
-    uint32_t flags;    /* enum wire_attr_flags */
+    uint64_t asked_ns;
+    uint32_t flags; /* enum wire_attr_flags */
 };
 
 /* May GETATTR of the inode be answered from memory? If so, *ret_attr is the answer. */
@@ -61,8 +61,8 @@ void known_learn(struct client *client, const struct meta_call *meta, uint64_t a
 void known_learn_inode(struct client_inode *inode, const struct meta_call *meta, uint64_t asked_ns);
 /* The known attributes are old: a server refused a request that was made by them. */
 void known_forget(struct client *client, uint64_t ino);
-/* The next open tells an adapter that its pages are not to be kept (K5). */
-void known_forget_pages(struct client *client, uint64_t ino);
+/* The inode is about to get this change number, and an adapter's pages stay right (K5). */
+void known_pages_carry_on(const struct client_inode *inode, uint64_t change);
 /* They were never true: take the next answer, whatever its change number (K1). */
 void known_disown(struct client *client, uint64_t ino);
 /* All bytes of a small file, as of inode->attr. */

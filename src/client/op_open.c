@@ -275,7 +275,7 @@ static may_yield int open_file(struct client *client, const struct client_cred *
     if (newest && client_inode_inline(inode) && meta.tail.bytes == attr->size)
         known_learn_bytes(inode, meta.tail, asked_ns);
     if ((meta.req.flags & META_PAGES) && known_is_overtaken(client, ino, asked_ns))
-        known_forget_pages(client, ino);                               /* H24 in held_open.c */
+        client_pages_forget(client, ino);                              /* H24 in held_open.c */
     else if ((meta.req.flags & META_PAGES) && inode->mixed_files == 0) /* H7 */
         held_get_pages(inode);
     meta_call_fini(&meta);

@@ -381,6 +381,22 @@ static void reopen_body(void)
     CHECK(test.keeps);
 }
 
+/* What the mount knows of a file's pages goes with the kernel's inode. */
+static void forgotten_body(void)
+{
+    const struct fuse_open_in open = {.flags = O_RDONLY | O_NOATIME};
+    const uint64_t lookups = 1;
+    begin();
+    kernel_create(0);
+    kernel_reopen(open.flags);
+    kernel_reopen(open.flags);
+    CHECK(test.keeps);
+    kernel_close();
+    kernel_send(FUSE_FORGET, test.ino, &lookups, sizeof lookups);
+    kernel_send(FUSE_OPEN, test.ino, &open, sizeof open);
+    CHECK(!test.keeps);
+}
+
 static void open_first(void *arg)
 {
     const struct fuse_open_in open = {.flags = O_RDONLY};
@@ -468,6 +484,7 @@ static void drops_go_around_parked_reads(void **state)
 static void reopens(void **state)
 {
     fake_play(23, reopen_body);
+    fake_play(23, forgotten_body);
     fake_play(23, crowd_body);
 }
 

@@ -28,6 +28,7 @@ static void forget(struct fuse_front *front, uint64_t node, uint64_t lookups)
     const bool stands_in = fuse_is_stand_in(front, node);
     client_past_forget(front->client, stands_in ? fuse_inode_find(front, node)->attr.ino : node,
                        lookups);
+    client_pages_forget(front->client, node);
     fuse_moved_forgets(front, node, lookups);
     fuse_inode_forget(front, node, lookups);
     fuse_links_forget(front, node);
