@@ -141,6 +141,8 @@ struct file_time client_access_time(struct client *client, uint64_t ino);
 void client_show(struct client *client, struct wire_attr *attr);
 /* Has another file of its inode been opened here for that use? */
 bool client_file_beside(const struct client_file *file, enum client_use use);
+/* Or for writing, with whatever use? */
+bool client_file_beside_writer(const struct client_file *file);
 /* Is the file or directory open here? */
 bool client_is_open(struct client *client, uint64_t ino);
 /* How many files of the inode are open here for that use? */

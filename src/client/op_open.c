@@ -158,6 +158,11 @@ bool client_file_beside(const struct client_file *file, enum client_use use)
     return file->inode->uses[use] > (file->use == use);
 }
 
+bool client_file_beside_writer(const struct client_file *file)
+{
+    return file->inode->writing_files > ((file->access & META_WRITES) != 0);
+}
+
 bool client_is_open(struct client *client, uint64_t ino)
 {
     const struct client_inode *inode = client_inode_find(client, ino);

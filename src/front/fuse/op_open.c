@@ -43,8 +43,7 @@ static bool is_for_direct(const struct fuse_front *front, const struct client_fi
 {
     uint32_t mode = flags & O_ACCMODE;
     bool alone = mode == O_WRONLY && !client_file_beside(file, CLIENT_USE_WRITE);
-    bool beside = mode == O_RDONLY && (client_file_beside(file, CLIENT_USE_WRITE) ||
-                                       client_file_beside(file, CLIENT_USE_DIRECT));
+    bool beside = mode == O_RDONLY && client_file_beside_writer(file);
     bool wanted =
         (flags & O_APPEND) || alone || beside || ((flags & O_DIRECT) && front->direct_maps);
     /* Access mode 3 neither reads nor writes, so it has no use, and gets no ring. */

@@ -41,8 +41,9 @@ static int64_t test_writev(struct fuse_device *self, const struct iovec *parts, 
     struct fuse_out_header head;
     memcpy(&head, parts[0].iov_base, sizeof head);
     if (head.unique != 0) {
-        CHECK(head.error == 0 && count == 2 && parts[1].iov_len <= sizeof test.reply);
-        memcpy(test.reply, parts[1].iov_base, parts[1].iov_len);
+        CHECK(head.error == 0 && count <= 2 && head.len <= sizeof head + sizeof test.reply);
+        if (head.len > sizeof head)
+            memcpy(test.reply, parts[1].iov_base, parts[1].iov_len);
         test.replied = true;
     } else if (head.error == FUSE_NOTIFY_INVAL_INODE && test.drop_count < DROPS_MAX) {
         memcpy(&test.drops[test.drop_count].what, parts[1].iov_base, sizeof test.drops[0].what);
@@ -115,6 +116,19 @@ static void direct_body(void)
     CHECK(client_stores_alone(test.front.client, test.ino));
 }
 
+/* Only a writer keeps a reader from the pages. Another reader does not, though he is direct. */
+static void readers_body(void)
+{
+    start(O_RDONLY);
+    test.front.direct_maps = true;
+    CHECK(open_as(O_RDONLY | O_DIRECT).open_flags & FOPEN_DIRECT_IO);
+    CHECK(!(open_as(O_RDONLY).open_flags & FOPEN_DIRECT_IO));
+    const struct fuse_release_in writer = {.fh = open_as(O_WRONLY).fh};
+    CHECK(open_as(O_RDONLY).open_flags & FOPEN_DIRECT_IO);
+    serve(FUSE_RELEASE, slice_of(&writer, sizeof writer), slice_of("", 0));
+    CHECK(!(open_as(O_RDONLY).open_flags & FOPEN_DIRECT_IO));
+}
+
 static void append(uint64_t fh, uint64_t kernel_end, uint32_t bytes)
 {
     static const uint8_t data[3 * PAGE];
@@ -183,6 +197,7 @@ static void test_maps(void **state)
 static void test_direct(void **state)
 {
     fake_play(20, direct_body);
+    fake_play(20, readers_body);
 }
 
 static void test_append(void **state)
