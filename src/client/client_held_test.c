@@ -163,9 +163,10 @@ static void request_beside_a_recall_of_pages_waits_for_no_turn(void **state)
 }
 
 /* An open of a file with this number. Returns whether it may keep the pages. */
-static bool keeps_pages(struct client *client, uint64_t ino, uint64_t change)
+static bool keeps_pages(struct client *client, uint64_t ino, uint64_t change, uint32_t life)
 {
-    struct client_inode inode = {.ino = ino, .attr = {.ino = ino, .change = change}};
+    struct client_inode inode = {
+        .ino = ino, .attr = {.ino = ino, .change = change}, .attr_life = life};
     struct client_file file = {.client = client, .inode = &inode};
     const bool same = client_pages_same(&file);
     client_pages_renewed(&file);
@@ -179,8 +180,10 @@ static void epochs_body(void)
     struct client *client = fake_client(&options);
     for (uint32_t epoch = 0; epoch < 4; epoch++) {
         for (uint64_t ino = 1; ino <= FILES; ino++)
-            CHECK(keeps_pages(client, ino, 1 + epoch / 2) == epoch % 2);
+            CHECK(keeps_pages(client, ino, 1 + epoch / 2, 0) == epoch % 2);
     }
+    CHECK(!keeps_pages(client, 1, 2, 1)); /* a cold start has lost that change, and it came again */
+    CHECK(keeps_pages(client, 1, 2, 1));
 }
 
 static void many_files_keep_their_pages_until_they_change(void **state)

@@ -5,12 +5,13 @@
  * to say whether they are still right. A job may read a million files, and then read them again.
  *
  * Way. A file has a row from its first open until the kernel forgets the inode. The row names the
- * change that the last open has seen. A file without a row loses its pages at the next open. So it
- * is always safe to remove a row.
+ * change that the last open has seen. It also names the life of the file's group: after a cold
+ * start, the number of a lost change comes again. A file without a row loses its pages at the next
+ * open. So it is always safe to remove a row.
  *
  * Crash. The next process has no rows.
  *
- * Limits. A row takes some 60 bytes. Beyond ROWS_MAX, each new row displaces another one. */
+ * Limits. A row takes some 70 bytes. Beyond ROWS_MAX, each new row displaces another one. */
 #include "client/client_internal.h"
 
 #include "base/mem.h"
@@ -22,6 +23,7 @@ struct row {
     struct htable_node node; /* in client->paged, by inode number */
     uint64_t change;
     uint64_t asked_ns; /* since when older pages are being dropped; 0: they are gone */
+    uint32_t life;     /* as client_inode.attr_life */
 };
 
 static struct row *row_find(const struct client *client, uint64_t ino)
@@ -48,10 +50,16 @@ static struct row *row_new(struct client *client, uint64_t ino)
     return row;
 }
 
+static bool is_current(const struct row *row, const struct client_inode *inode)
+{
+    return row && inode->attr.ino == inode->ino && row->change == inode->attr.change &&
+           row->life == inode->attr_life;
+}
+
 void known_pages_carry_on(const struct client_inode *inode, uint64_t change)
 {
     struct row *row = row_find(inode->client, inode->ino);
-    if (row && row->change == inode->attr.change)
+    if (is_current(row, inode))
         row->change = change;
 }
 
@@ -61,10 +69,10 @@ bool client_pages_same(struct client_file *file)
 {
     const struct client_inode *inode = file->inode;
     struct row *row = row_find(file->client, inode->ino);
-    if (!row || inode->attr.ino != inode->ino || row->change != inode->attr.change ||
-        (inode->mixed_files > 0 && !held_pages_last(inode))) {
+    if (!is_current(row, inode) || (inode->mixed_files > 0 && !held_pages_last(inode))) {
         row = row ? row : row_new(file->client, inode->ino);
         row->change = inode->attr.change;
+        row->life = inode->attr_life;
         row->asked_ns = env_now_ns();
     }
     file->drops_ns = row->asked_ns ? env_now_ns() : 0; /* K10 */
