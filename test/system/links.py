@@ -4,6 +4,7 @@ Then MPTCP is set up, and a new mount keeps its connections when a link is cut."
 import contextlib
 import ipaddress
 import os
+import signal
 import tempfile
 import threading
 import time
@@ -164,6 +165,7 @@ def test():
     base = tempfile.mkdtemp(prefix="claudefs-test-")
     folders = [os.path.join(base, f"machine{number}") for number in range(SERVERS)]
     mnt = os.path.join(base, "mnt")
+    pid_file = os.path.join(folders[0], "mount.pid")
     os.mkdir(mnt)
     with network.network(SERVERS + 1, links=2) as names:
         def on(machine, *argv, **options):
@@ -171,6 +173,9 @@ def test():
 
         def listen(machine):
             return ",".join(f"{network.address(machine, link)}:{PORT}" for link in range(2))
+
+        def mount():
+            on(MOUNT, "mount", listen(0), mnt, "--pid-file", pid_file)
         for name in names if os.path.exists(MPTCP_ENABLED) else []:  # some kernels begin with 0
             network.inside(name, "sh", "-c", f"echo 1 >{MPTCP_ENABLED}")
         try:
@@ -180,7 +185,7 @@ def test():
                 token = next(word for word in invitation.split() if word.startswith("cfs1."))
                 on(machine, "join", token, "--dir", folders[machine], "--size", "4G", "--listen",
                    listen(machine))
-            on(MOUNT, "mount", listen(0), mnt)
+            mount()
             check(os.path.ismount(mnt), "a mount")
 
             def status(machine=0):
@@ -201,12 +206,14 @@ def test():
             worst = max(worst, load.stall())
             note(f"{load.calls} calls, the longest {worst * 1000:.0f} ms")
             check(worst < STALL_MAX, f"a call took {worst:.2f} s")
-            multipath(names, lambda: on(MOUNT, "mount", listen(0), mnt), mnt)
+            multipath(names, mount, mnt)
             network.drop(0, 0, True)
             shown = status(1)
             check("OK" in shown.splitlines()[0], f"by one link, all is well:\n{shown}")
             check(pids == [server_pid(folder) for folder in folders], "no server started anew")
         finally:
+            run("umount", "-l", mnt, ok=None)
+            cluster.Cluster.end(pid_file, signal.SIGQUIT)  # its keeper would stay for unsent writes
             cluster.remove_servers(base, folders, mnt)
 
 
