@@ -15,8 +15,9 @@
  *     close waits, too. Else the zeroes would cover what another mount has written meanwhile.
  * Z2. An open for reading and writing waits for the latch. Else the kernel might throw away what is
  *     stored through a new mapping.
- * Z3. A close waits for the visit. That would keep the mount busy. But a visit needs a server. So
- *     a close leaves the latch to the RELEASE if the mount is cut off, or if its time is over.
+ * Z3. A close waits for the visit, since a later one would keep the mount busy. But a visit needs a
+ *     server. So a close leaves the latch to the RELEASE if the mount is cut off, or if the close
+ *     has waited for io_timeout.
  *
  * Crash. The next daemon latches all files that are open for writing. A recall waits only a
  * moment for such a latch (H20 in client/held_recall.c).

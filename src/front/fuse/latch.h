@@ -21,7 +21,8 @@ void fuse_latch(const struct fuse_request *request, uint64_t ino);
 void fuse_latch_passed(const struct fuse_request *request, uint64_t ino);
 /* Wait until the request's inode has no latch. Its call does not have the lock. */
 may_yield void fuse_latch_await(const struct fuse_request *request);
-/* The same for a FLUSH, which also waits until no visit of the inode is under way. */
+/* The same for a FLUSH. It also waits for a visit of the inode that is under way. The latch may
+ * stay if servers are silent (Z3). */
 may_yield void fuse_latch_closes(const struct fuse_request *request);
 /* For client_on_latched; context: the front. */
 void fuse_latch_recalled(void *context, uint64_t ino);

@@ -570,7 +570,7 @@ static bool drops_for_open(const struct fuse_front *front, uint64_t ino)
 void fuse_await_open_drops(struct fuse_request *request)
 {
     while (drops_for_open(request->front, request->head.nodeid))
-        (void)waitq_wait(&request->front->dropped, 0); /* it began when nobody read */
+        (void)waitq_wait(&request->front->dropped, 0); /* the drop meets no old READ */
 }
 
 static may_yield void await_drops(struct fuse_front *front, uint64_t ino, bool but_visits)

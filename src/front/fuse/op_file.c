@@ -395,8 +395,6 @@ int fuse_op_write(struct fuse_request *request)
     return result;
 }
 
-/* close(2). Writes are answered when they are done, and servers ask for the rest when they need it
- * (client_serve_recall): only locks are left to wait for. */
 /* A thread that was killed in close_range(2) goes on with all its descriptors before it exits. */
 static bool is_dying(const struct fuse_request *request)
 {
@@ -404,6 +402,8 @@ static bool is_dying(const struct fuse_request *request)
            (fuse_is_cut_off(request->front) && fuse_caller_wish(request) == FUSE_KILLED);
 }
 
+/* close(2). Writes are answered when they are done, and servers ask for the rest when they need it
+ * (client_serve_recall): only locks are left to wait for. */
 int fuse_op_flush(struct fuse_request *request)
 {
     struct fuse_flush_in in;

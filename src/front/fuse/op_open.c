@@ -160,7 +160,7 @@ static may_yield bool renew_pages(struct fuse_request *request, struct client_fi
 static may_yield void open_large(struct fuse_request *request, struct client_file *file,
                                  struct fuse_open_out *out)
 {
-    if (out->open_flags & FOPEN_KEEP_CACHE) { /* as reads_again says */
+    if (out->open_flags & FOPEN_KEEP_CACHE) { /* the open counts as a read */
         const struct file_time before =
             client_access_time(request->front->client, request->head.nodeid);
         client_read_elsewhere(file);

@@ -29,7 +29,7 @@
  *     back. So new requests do not overtake it in a replacement under load.
  * S7. df and walks through the root get the last answers after a second (client/op_lookup.c). That
  *     second begins anew with a daemon only if the silence is shorter.
- * S8. A FLUSH is not held back. It needs a server only for an unlock, and that goes on without it.
+ * S8. A FLUSH is not held back. Its unlock goes on after the answer, if servers are silent.
  *
  * Limits. A request that the kernel has while no daemon reads counts from when it is read. A daemon
  * that dies while it writes a row may leave a wrong time there. S3 holds even then. */
@@ -170,9 +170,9 @@ uint64_t fuse_silence_await(struct fuse_request *request)
     if (waits_anew(request))
         return front->resumed_ns + timeout_ns;
     if (!locks && front->resumed_ns < request->since_ns + timeout_ns / YOUNG_PARTS)
-        return until_ns;                    /* S6 */
-    if (request->head.opcode == FUSE_FLUSH) /* S8 */
-        return MAX(deadline_ns(request, locks, timeout_ns), map_ns + CONNECT_NS);
+        return until_ns; /* S6 */
+    if (request->head.opcode == FUSE_FLUSH)
+        return MAX(deadline_ns(request, locks, timeout_ns), map_ns + CONNECT_NS); /* S8 */
     while (!map_client_view(map) && !request->patience.dropped) {
         const uint64_t silent_ns = silence_note(front, true), now_ns = env_now_ns();
         const uint64_t over_ns = MAX(until_ns, silent_ns + proof_ns);
