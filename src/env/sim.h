@@ -53,6 +53,8 @@ void sim_node_set_site(struct sim_node *node, uint32_t site);
 /* Valid while the node is up; the same pointer after a restart. */
 struct reactor *sim_node_reactor(struct sim_node *node);
 bool sim_node_up(const struct sim_node *node);
+/* Nodes are counted from 0, in the order of their making. */
+uint32_t sim_node_number(const struct sim_node *node);
 /* Bytes the node holds on its heap. */
 uint64_t sim_node_heap_bytes(const struct sim_node *node);
 

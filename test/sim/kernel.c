@@ -103,6 +103,13 @@ struct inode *inode_take(struct kernel *kernel, uint64_t ino)
     return inode;
 }
 
+void inode_resize(struct kernel *kernel, struct inode *inode, uint64_t size, const char *by)
+{
+    kernel_trace(&kernel->device, inode->ino, "size from=%llu to=%llu by=%s",
+                 (unsigned long long)inode->size, (unsigned long long)size, by);
+    inode->size = size;
+}
+
 static uint64_t end_ns(uint64_t valid_s, uint32_t valid_ns)
 {
     uint64_t keep_ns = valid_s * NS_PER_S + valid_ns;
@@ -121,7 +128,7 @@ static void learn_attr(struct kernel *kernel, const struct fuse_attr *attr, uint
     const bool resized = attr->size != inode->size;
     inode->version = ++kernel->version;
     inode->attr = *attr;
-    inode->size = attr->size;
+    inode_resize(kernel, inode, attr->size, "answer");
     inode->until_ns = until_ns;
     if (resized)
         pages_zero(kernel, inode, attr->size, UINT64_MAX);
@@ -141,6 +148,7 @@ static int forget_attr(void *context, uint64_t ino)
     struct inode *inode = inode_find(kernel, ino);
     if (!inode)
         return -ENOENT;
+    kernel_trace(&kernel->device, ino, "forgets attributes");
     inode->version = ++kernel->version;
     inode->until_ns = 0;
     return 0;

@@ -5,9 +5,12 @@
 #include "kernel_device.h"
 
 #include <errno.h>
+#include <stdarg.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/assert.h"
+#include "base/log.h"
 
 /* Who waits for the daemon goes on a moment after its message; later if the host is busy. */
 enum { BUSY_ONE_IN = 8 };
@@ -27,6 +30,19 @@ struct message {
     uint32_t bytes;
     uint8_t data[KERNEL_MESSAGE_BYTES];
 };
+
+void kernel_trace(const struct kernel_device *device, uint64_t ino, const char *format, ...)
+{
+    char text[100];
+    va_list args;
+    if (!log_enabled(LOG_DEBUG))
+        return;
+    va_start(args, format);
+    (void)vsnprintf(text, sizeof text, format, args);
+    va_end(args);
+    log_debug("kernel", "at=%.6f node=%u ino=%llx %s", (double)env_now_ns() / NS_PER_S,
+              sim_node_number(device->programs), (unsigned long long)ino, text);
+}
 
 static struct message *message_new(struct kernel_device *device)
 {
@@ -88,10 +104,12 @@ static int ask_as(struct kernel_device *device, const struct kernel_question *qu
     add(message, &head, sizeof head);
     for (uint32_t i = 0; i < ARRAY_COUNT(question->parts); i++)
         add(message, question->parts[i].data, question->parts[i].bytes);
+    kernel_trace(device, head.nodeid, "asks thread=%x opcode=%u", head.pid, head.opcode);
     list_push_back(&device->unread, &message->unread);
     reactor_spawn(sim_node_reactor(device->daemon), "fuse-unread", unread_fiber, device);
     await_end(message);
     int result = message->result;
+    kernel_trace(device, head.nodeid, "goes on thread=%x result=%d", head.pid, result);
     assert(result <= (int)room);
     if (result > 0)
         memcpy(answer, message->data, (size_t)result);

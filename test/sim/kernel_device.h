@@ -39,6 +39,10 @@ void kernel_device_init(struct kernel_device *device, struct sim_node *programs,
 /* Nobody is at work with it any more, or all have died. */
 void kernel_device_fini(struct kernel_device *device);
 
+/* A line of the log, with the programs' node and the clock of the caller. CFS_LOG=debug shows it. */
+void kernel_trace(const struct kernel_device *device, uint64_t ino, const char *format, ...)
+    printf_like(3, 4);
+
 struct kernel_question {
     uint32_t opcode;
     uint64_t nodeid;

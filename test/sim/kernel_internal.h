@@ -54,6 +54,8 @@ void lock_give(struct lock *lock);
 /* NULL: the kernel does not know it. */
 struct inode *inode_find(struct kernel *kernel, uint64_t ino);
 struct inode *inode_take(struct kernel *kernel, uint64_t ino);
+/* by: the cause, for the log. */
+void inode_resize(struct kernel *kernel, struct inode *inode, uint64_t size, const char *by);
 /* Forget its attributes, and answers about them that are under way. */
 void inode_outdate(struct kernel *kernel, uint64_t ino);
 /* Ask for its attributes if their time is over. 0 or -errno. */

@@ -66,9 +66,9 @@ static void stall(void)
 }
 
 /* P8 */
-static void grow(struct kernel *kernel, struct inode *inode, uint64_t end)
+static void grow(struct kernel *kernel, struct inode *inode, uint64_t end, const char *by)
 {
-    inode->size = MAX(inode->size, end);
+    inode_resize(kernel, inode, MAX(inode->size, end), by);
     inode_outdate(kernel, inode->ino);
 }
 
@@ -187,7 +187,7 @@ static int page_fetch(struct kernel_file *file, uint64_t index, struct page **re
     memset(page->bytes + result, 0, (size_t)(PAGE - result));
     if (result < PAGE && in.offset + result < inode->size && inode->version <= asked &&
         !inode->resizes) { /* P8 */
-        inode->size = in.offset + result;
+        inode_resize(file->kernel, inode, in.offset + result, "read");
         inode->version = ++file->kernel->version;
     }
     page->valid = true;
@@ -265,18 +265,22 @@ static int forget_pages(void *context, const struct fuse_notify_inval_inode_out 
     stall();
     pages_drop(context, inode_take(context, what->ino), (uint64_t)what->off,
                what->len > 0 ? (uint64_t)(what->off + what->len) : UINT64_MAX);
+    kernel_trace(&kernel->device, what->ino, "has dropped pages");
     return 0;
 }
 
 static int store_size(void *context, const struct fuse_notify_store_out *what)
 {
+    const struct kernel *kernel = context;
     stall();
     struct inode *inode = inode_find(context, what->nodeid);
     if (!inode)
         return -ENOENT;
     assert(what->offset % PAGE + what->size <= PAGE);
+    kernel_trace(&kernel->device, what->nodeid, "stores end=%u",
+                 (uint32_t)what->offset + what->size);
     if (what->offset + what->size > inode->size)
-        grow(context, inode, what->offset + what->size);
+        grow(context, inode, what->offset + what->size, "store");
     const uint64_t index = what->offset / PAGE;
     return index < KERNEL_PAGES && inode->pages[index] && inode->pages[index]->locked;
 }
@@ -460,7 +464,7 @@ int kernel_write(struct kernel_file *file, uint64_t offset, struct slice bytes)
     for (size_t done = 0; !file->direct && done < bytes.bytes && result >= 0; done += result)
         result = write_through(file, offset + done,
                                slice_of((const uint8_t *)bytes.data + done, bytes.bytes - done));
-    grow(file->kernel, file->inode, result < 0 ? 0 : offset + bytes.bytes);
+    grow(file->kernel, file->inode, result < 0 ? 0 : offset + bytes.bytes, "write");
     file->inode->resizes = false;
     lock_give(&file->inode->lock);
     return MIN(result, 0);
@@ -481,7 +485,7 @@ int kernel_truncate(struct kernel_file *file, uint64_t size)
     const int result = kernel_ask(&file->kernel->device, &question, &out, sizeof out);
     stall();
     const uint64_t old_size = inode->size, new_size = result < 0 ? old_size : out.attr.size;
-    inode->size = new_size;
+    inode_resize(file->kernel, inode, new_size, "truncation");
     inode_outdate(file->kernel, inode->ino);
     inode->truncates = false;
     waitq_wake_all(&inode->lock.wait);
@@ -508,7 +512,7 @@ int kernel_fallocate(struct kernel_file *file, uint64_t bytes)
         const uint64_t old_size = inode->size;
         fiber_sleep(file->kernel->call_stall_ns);
         zero_up_to(file, old_size, bytes);
-        grow(file->kernel, inode, bytes);
+        grow(file->kernel, inode, bytes, "fallocate");
     }
     inode->resizes = false;
     lock_give(&inode->lock);

@@ -295,6 +295,11 @@ bool sim_node_up(const struct sim_node *node)
     return node->up;
 }
 
+uint32_t sim_node_number(const struct sim_node *node)
+{
+    return node->index;
+}
+
 uint64_t sim_node_heap_bytes(const struct sim_node *node)
 {
     return node->up ? mem_heap_bytes(node->reactor.heap) : 0;
