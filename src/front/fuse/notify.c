@@ -170,6 +170,17 @@ void fuse_await_stores(struct fuse_front *front, uint64_t ino, uint64_t size)
     }
 }
 
+/* Stores are listed in the order of their sending. Later ones could follow each other for ever. */
+void fuse_await_sent_stores(struct fuse_front *front, uint64_t ino)
+{
+    const uint64_t until_ns = env_now_ns() + STORE_NS;
+    struct fuse_notice *store;
+    while ((store = store_beyond(front, ino, 0)) != NULL && store->until_ns <= until_ns) {
+        await_size(fuse_notice_get(store));
+        fuse_notice_put(store);
+    }
+}
+
 /* The kernel takes the file to have so many bytes at least. If it did so before, nothing changes,
  * and it drops no answer. The caller puts the notice. */
 static struct fuse_notice *send_size(struct fuse_front *front, uint64_t ino, uint64_t size)

@@ -403,6 +403,22 @@ static void open_first(void *arg)
     kernel_send_as(FUSE_OPEN, test.ino, OTHERS, slice_of(&open, sizeof open));
 }
 
+/* G8 in sizes.c. The first open sends the size of a dropped answer, and a second one overtakes it. */
+static void second_open_body(void)
+{
+    const struct fuse_open_in open = {.flags = O_RDONLY};
+    begin();
+    kernel_create(0);
+    kernel_close();
+    other_mount_resizes(9000);
+    CHECK(kernel_ask_in_vain(0) == 0);
+    test.store_ns = 100 * NS_PER_MS;
+    fiber_spawn("open", open_first, NULL);
+    fiber_sleep(test.store_ns / 2);
+    kernel_send(FUSE_OPEN, test.ino, &open, sizeof open);
+    CHECK(test.size == 9000);
+}
+
 static void unlock_pages_soon(void *arg)
 {
     fiber_sleep(NS_PER_S);
@@ -485,6 +501,7 @@ static void reopens(void **state)
 {
     fake_play(23, reopen_body);
     fake_play(23, forgotten_body);
+    fake_play(23, second_open_body);
     fake_play(23, crowd_body);
 }
 

@@ -43,6 +43,8 @@
  * G7. A new row does not know what the kernel had before, and its answer may be dropped. So a visit
  *     looks at the kernel's size once, at the first lseek. /proc says which call asks. A file that
  *     is read again and again gets that visit, too: it costs less than /proc then.
+ * G8. No open overtakes the store of the first one. Questions take that size for told, and so does
+ *     a sendfile or a mapping, which asks nothing.
  *
  * Crash. The next daemon has no rows of sizes, and other files may displace a row. The client then
  * says whether an open file may have been cut (K7 in client/known.c).
@@ -272,8 +274,10 @@ void fuse_note_open(struct fuse_front *front, const struct client_file *file, bo
         fuse_await_drops(front, client_file_ino(file));
     client_file_attr(file, &attr);
     struct fuse_size *size = size_row(front, attr.ino);
-    if (!client_file_only(file)) /* a write may be under way */
+    if (!client_file_only(file)) {               /* a write may be under way */
+        fuse_await_sent_stores(front, attr.ino); /* G8 */
         return;
+    }
     if (size->ino == attr.ino || told)
         client_growth_told(front->client, attr.ino, size->ino == attr.ino ? size->size : attr.size);
     if (size->ino == attr.ino && size->missed && size->size > 0) {
