@@ -8,6 +8,7 @@ be stale has a bound of an hour, and what must be new is read after the bound, s
 import contextlib
 import ctypes
 import io
+import itertools
 import os
 import sys
 import time
@@ -221,6 +222,43 @@ def bound(demo, connect):
               f"after the bound: {seen}")
 
 
+def by_read(fd):
+    return os.pread(fd, 8 * BLOCK, 0)
+
+
+def by_sendfile(fd):
+    with open(os.memfd_create("copy"), "rb", 0) as copy:
+        while os.sendfile(copy.fileno(), fd, None, 8 * BLOCK):
+            pass
+        return by_read(copy.fileno())
+
+
+def by_seek(fd):
+    return os.pread(fd, os.lseek(fd, 0, os.SEEK_END), 0).ljust(os.lseek(fd, 0, os.SEEK_END), b"?")
+
+
+def close_to_open(demo):
+    """An open sees what was closed before, by each way of reading, and whoever else has the file open."""
+    sizes = (100, 200, BLOCK + 100, BLOCK + 100, 3 * BLOCK, BLOCK + 1, 50, 0, 2 * BLOCK)
+    for number, options in enumerate(("coherence=cto", f"coherence=lazy:{HOUR}s")):
+        with demo.second_mount(options, name=f"opener{number}") as mnt:
+            for way, mode, beside in itertools.product((by_read, by_sendfile, by_seek), (os.O_RDONLY, os.O_RDWR),
+                                                       (None, "rb", "r+b")):
+                name = f"/closed-{number}-{way.__name__}-{mode}-{beside}"
+                put(demo.mnt + name, b"")
+                with open(mnt + name, beside, 0) if beside else contextlib.nullcontext():
+                    for size in sizes:
+                        data = os.urandom(size)
+                        os.stat(mnt + name)  # so the open does not ask for attributes
+                        with open(demo.mnt + name, "r+b", 0) as writer:
+                            writer.write(data)
+                            writer.truncate()
+                        fd = os.open(mnt + name, mode)  # Python's open would ask for the size
+                        seen = way(fd)
+                        os.close(fd)
+                        check(seen == data, f"{options} {name}: {len(seen)} bytes, and {size} were written")
+
+
 def test():
     ctypes.CDLL(BUILD + "/src/lib/libclaudefs.so.0")
     sys.path.insert(0, ROOT + "/python")
@@ -234,6 +272,7 @@ def test():
     savings(demo, asked, connect)
     own_changes(demo, connect)
     bound(demo, connect)
+    close_to_open(demo)
 
 
 cluster.main(test)

@@ -149,6 +149,12 @@ static may_yield int get_attr(struct fuse_request *request, bool by_file,
     return 0;
 }
 
+int fuse_bring_size(struct fuse_request *request)
+{
+    struct wire_attr attr;
+    return get_attr(request, true, &attr);
+}
+
 static may_yield int get_attr_by_file(struct fuse_request *request, uint64_t fh,
                                       struct wire_attr *ret_attr)
 {

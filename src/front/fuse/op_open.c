@@ -170,6 +170,21 @@ static may_yield void open_large(struct fuse_request *request, struct client_fil
     }
 }
 
+/* The kernel has asked for the attributes just before, unless the mount is relaxed. There the open
+ * may be the first to learn of a greater size. sendfile and mappings would not ask for it. */
+static may_yield int tell_opened(struct fuse_request *request, const struct client_file *file)
+{
+    struct client *client = request->front->client;
+    struct wire_attr attr;
+    client_file_attr(file, &attr);
+    const bool told = client_told(client, &attr, request->begun_ns);
+    fuse_note_open(request->front, file, told);
+    if (!told)
+        fuse_forget_attr(request, attr.ino);
+    const bool is_relaxed = client_options_of(client)->believe_ns > 0;
+    return is_relaxed && client_has_grown(client, attr.ino) ? fuse_bring_size(request) : 0;
+}
+
 int fuse_op_open(struct fuse_request *request)
 {
     struct fuse_open_in in;
@@ -198,25 +213,21 @@ int fuse_op_open(struct fuse_request *request)
     else if (request->replied) /* interrupted */
         result = -ERR_CANCELED;
     fuse_again_end(request);
+    if (result == 0)
+        result = tell_opened(request, file);
     if (result < 0) {
         (void)client_release(file);
         return result;
     }
-    struct wire_attr attr;
     struct fuse_open_out out;
-    client_file_attr(file, &attr);
-    const bool told = client_told(request->front->client, &attr, request->begun_ns);
-    fuse_note_open(request->front, file, told);
-    if (!told)
-        fuse_forget_attr(request, attr.ino);
     if ((in.flags & O_ACCMODE) == O_RDWR)
         client_file_will_mix(file);
     open_encode(request, file, in.flags, &out);
     fuse_keep_file(&request->front->handles, request->head.unique, &out);
     fuse_opener_note(request, out.fh, judged);
     if ((in.flags & O_ACCMODE) == O_RDWR) {
-        fuse_latch_await(request);                   /* Z2 in latch.c */
-        fuse_await_growth(request->front, attr.ino); /* G3 in sizes.c */
+        fuse_latch_await(request);                               /* Z2 in latch.c */
+        fuse_await_growth(request->front, request->head.nodeid); /* G3 in sizes.c */
     }
     if ((in.flags & O_ACCMODE) == O_RDONLY && is_large(file))
         open_large(request, file, &out);
