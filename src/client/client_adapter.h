@@ -41,6 +41,8 @@ bool client_has_grown(struct client *client, uint64_t ino);
 bool client_has_shrunk(struct client *client, uint64_t ino);
 /* The adapter surely knows that the file has so many bytes, at least. */
 void client_growth_told(struct client *client, uint64_t ino, uint64_t size);
+/* The adapter takes the file to have this size after its append. If it is longer, it has grown. */
+void client_growth_missed(struct client_file *file, uint64_t size);
 /* The adapter takes this size, whatever it knew. A later answer may have overtaken it. */
 void client_size_told(struct client *client, uint64_t ino, uint64_t size);
 /* As client_write, if nobody else can write to the file now, and the adapter was told its size.

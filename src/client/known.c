@@ -38,6 +38,7 @@
  *     The size alone would not show it: a write of ours may have gone beyond theirs. Growth of ours
  *     counts, too, if we share the write lease or lose it: others may fill a gap that we have left.
  *     So does growth without the lease, at the next change by others: our call may not have ended.
+ *     And so does an append of ours, if the adapter has counted it from an old end.
  *     A cut is noted, too. A new process takes each open file for cut.
  * K8. What was read ahead is used only under a lease, and not if we have changed it since. It may
  *     be older than K3 allows, so its flags say its age. Adapters keep it that much shorter.
@@ -240,7 +241,7 @@ static void note_growth(struct client_inode *inode, const struct meta_call *meta
         held->grown_to = attr->size;
     held->grew =
         (held->grew && !by_others) || (longer && ours && held->writer != CLIENT_WRITES_ALONE);
-    held->grown_to = MIN(held->grown_to, attr->size);
+    held->grown_to = MIN(held->grown_to, MAX(attr->size, inode->behind.end));
     held->shrank = held->shrank || attr->size < inode->attr.size;
 }
 
@@ -578,6 +579,14 @@ void client_growth_told(struct client *client, uint64_t ino, uint64_t size)
     struct client_inode *inode = client_inode_find(client, ino);
     if (inode && inode->held.grown_to <= size)
         inode->held.grown_to = 0;
+}
+
+void client_growth_missed(struct client_file *file, uint64_t size)
+{
+    struct client_inode *inode = file->inode;
+    const uint64_t end = MAX(inode->attr.size, inode->behind.end);
+    if (end > size)
+        inode->held.grown_to = end;
 }
 
 void client_size_told(struct client *client, uint64_t ino, uint64_t size)

@@ -134,9 +134,25 @@ static void writes_body(void)
     CHECK(kernel_ask_in_vain(0) == 80000 && test.visits > visits);
 }
 
+/* The appender has read the kernel's size before a question brings the true one. */
+static void append_body(void)
+{
+    begin();
+    kernel_create(0);
+    other_mount_resizes(9000);
+    CHECK(kernel_ask_in_vain(FUSE_GETATTR_FH) == 9000);
+    const struct {
+        struct fuse_write_in in;
+        char bytes[8];
+    } call = {{.fh = test.fh, .size = 8, .flags = O_APPEND}, "written"};
+    kernel_send_as(FUSE_WRITE, test.ino, OTHERS, slice_of(&call, sizeof call));
+    CHECK(kernel_ask_in_vain(FUSE_GETATTR_FH) == 9008);
+}
+
 static void writes(void **state)
 {
     fake_play(21, writes_body);
+    fake_play(21, append_body);
 }
 
 /* ---- writers that zero the last page by an old size ------------------------------------------ */

@@ -242,6 +242,8 @@ static may_yield int write_part(struct fuse_request *request, struct client_file
     fuse_edit_begins(request, &edit, request->head.nodeid);
     result = appends ? client_append(file, data, more) : client_write(file, in->offset, data);
     fuse_edit_ends(&edit);
+    if (appends && result >= 0 && !PLANT(FUSE_APPEND_MISCOUNTED))
+        client_growth_missed(file, in->offset + in->size);
     return result;
 }
 
