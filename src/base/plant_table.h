@@ -364,6 +364,7 @@ X(FUSE_LATE_READER_LEFT, "pages", 1, "who opens while a direct write waits keeps
 X(FUSE_SIZE_UNGUARDED, "sizes", 4, "the kernel's size grows while a writer has the old one")
 X(FUSE_TAIL_UNMENDED, "sizes", 4, "a page that a write has zeroed by an old size stays")
 X(FUSE_ADDED_UNTOLD, "sizes", 4, "the kernel zeroes what a call adds, without a lease")
+X(FUSE_LATE_GROWTH_UNSPARED, "sizes", 1, "a writeback zeroes what others wrote during a truncation")
 X(FUSE_APPEND_MISCOUNTED, "front-fuse-notify", 1, "the kernel counts an append from an old end")
 X(FUSE_CUT_UNGUARDED, "sizes", 2, "who learns of a cut zeroes what a writer has copied")
 X(FUSE_STORE_OVERTAKES, "front-fuse-seek", 1, "a late store of a size undoes a cut")

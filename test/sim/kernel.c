@@ -676,6 +676,12 @@ static struct fuse_keep *new_memory(struct kernel *kernel)
     return keep;
 }
 
+void kernel_be_recent(struct kernel *kernel)
+{
+    kernel->is_recent = true;
+    kernel->front->direct_maps = true;
+}
+
 uint64_t kernel_forgets(const struct kernel *kernel)
 {
     return kernel->device.notices;
@@ -694,6 +700,7 @@ void kernel_mount(struct kernel *kernel, struct client *client)
     pages_serve(&kernel->device);
     kernel->device.context = kernel;
     struct fuse_front *front = mem_zalloc(sizeof *front); /* lives as long as the daemon */
+    kernel->front = front;
     fuse_front_init(front, client, &options);
     fuse_channel_start(front, &kernel->device.base);
 }

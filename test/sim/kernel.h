@@ -18,6 +18,8 @@ struct kernel *kernel_new(struct sim_node *programs, struct sim_node *daemon);
 void kernel_free(struct kernel *kernel);
 /* Mount: a fiber of the daemon calls this. What the kernel knew from an earlier mount is gone. */
 void kernel_mount(struct kernel *kernel, struct client *client);
+/* From now on it is Linux 6.17 or later (P11 and P12 in kernel_pages.c). No file is open. */
+void kernel_be_recent(struct kernel *kernel);
 /* How often the daemon of this mount has told it to forget something. */
 uint64_t kernel_forgets(const struct kernel *kernel);
 /* For a fiber of the daemon that plays a program's call by the client's verbs: take the lock of the
@@ -50,7 +52,8 @@ may_yield int kernel_list(struct kernel *kernel, uint64_t dir, kernel_found_fn f
 /* The bytes of files. A file has at most KERNEL_PAGES. */
 enum { KERNEL_PAGE_BYTES = 4096, KERNEL_PAGES = 2 };
 struct kernel_file;
-/* flags: O_RDONLY, O_WRONLY or O_RDWR. The caller closes *ret_file, unless the host dies. */
+/* flags: O_RDONLY, O_WRONLY or O_RDWR. A recent kernel also takes O_DIRECT and O_APPEND; the offset
+ * of an append does not count. The caller closes *ret_file, unless the host dies. */
 may_yield int kernel_open(struct kernel *kernel, uint64_t ino, uint32_t flags,
                           struct kernel_file **ret_file);
 /* From now on, who opens a file, adds room or makes a hole stands still for so long before he
@@ -59,6 +62,10 @@ may_yield int kernel_open(struct kernel *kernel, uint64_t ino, uint32_t flags,
 void kernel_stall_calls(struct kernel *kernel, uint64_t ns);
 /* The same for notifications, before they drop pages. */
 void kernel_stall_drops(struct kernel *kernel, uint64_t ns);
+/* And for stores, before they set the size. */
+void kernel_stall_stores(struct kernel *kernel, uint64_t ns);
+/* Write changed pages back, as the kernel's flusher does at any time. */
+may_yield int kernel_write_back(struct kernel_file *file);
 may_yield int kernel_close(struct kernel_file *file);
 may_yield int kernel_fsync(struct kernel_file *file);
 may_yield int kernel_write(struct kernel_file *file, uint64_t offset, struct slice bytes);

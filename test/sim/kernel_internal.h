@@ -25,16 +25,19 @@ struct inode {
     struct fuse_attr attr;
     uint64_t until_ns; /* the attributes count */
     uint64_t version;
-    uint64_t size;    /* what reads and mappings go by; attr has what stat(2) was told */
-    bool resizes;     /* a call is changing the size: answers to questions are dropped */
-    bool truncates;   /* no writeback is sent */
-    uint32_t sending; /* writebacks */
+    uint64_t size;      /* what reads and mappings go by; attr has what stat(2) was told */
+    uint64_t writes_to; /* the end of a write through pages that is under way; or 0 */
+    bool resizes;       /* a call is changing the size: answers to questions are dropped */
+    bool truncates;     /* no writeback is sent */
+    uint32_t sending;   /* writebacks */
     struct page *pages[KERNEL_PAGES]; /* NULL: not there */
     struct list writers;              /* struct kernel_file, open for writing */
 };
 
 struct kernel {
     struct kernel_device device;
+    struct fuse_front *front; /* of the daemon */
+    bool is_recent;
     struct list inodes[INODE_BUCKETS];
     struct list dentries;
     struct list pages; /* also dropped ones that somebody still uses */
@@ -46,6 +49,7 @@ struct kernel {
     struct keep_memory **memories; /* of all daemons that there were */
     uint32_t memory_count;
     uint64_t drop_stall_ns;
+    uint64_t store_stall_ns;
     uint64_t call_stall_ns;
 };
 

@@ -23,8 +23,15 @@
  *      inode's lock.
  * P10. No writeback is sent while a truncation waits for its answer.
  *
- * Not here. Reading ahead, direct reads. And a fault of Linux: who has taken an answer with another
- * size may stand still before he zeroes the rest of the last page (test/kernel shows it). */
+ * A recent kernel does more.
+ *
+ * P11. A descriptor for direct I/O can be mapped. That drops all pages. A direct read writes its
+ *      page back first. It neither asks for the size nor sets it.
+ * P12. A writeback begins by zeroing its page behind the kernel's size. It spares the bytes of a
+ *      write that is under way, though some kernels do not (grow_zeroes in test/kernel).
+ *
+ * Not here. Reading ahead. And a fault of Linux: who has taken an answer with another size may
+ * stand still before he zeroes the rest of the last page (test/kernel shows it). */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
@@ -56,6 +63,7 @@ struct kernel_file {
     uint64_t fh;
     uint32_t flags;
     bool direct;
+    bool is_mapped;
 };
 
 /* The thread may lose its core here, or wait for memory. */
@@ -138,22 +146,43 @@ static int send_write(const struct kernel_file *file, uint64_t offset, struct sl
     const struct kernel_question question = {
         FUSE_WRITE, file->inode->ino, {slice_of(&in, sizeof in), bytes}};
     struct fuse_write_out out;
+    kernel_trace(&file->kernel->device, file->inode->ino, "sends from=%u to=%u direct=%d",
+                 (uint32_t)offset, (uint32_t)(offset + bytes.bytes), file->direct && !write_flags);
     return MIN(kernel_ask(&file->kernel->device, &question, &out, sizeof out), 0);
 }
 
-/* The caller has the lock. unlocks: it ends when the writeback has begun. */
-static int write_back(struct inode *inode, struct page *page, bool unlocks)
+/* P12 */
+static void zero_behind_end(const struct kernel *kernel, const struct inode *inode,
+                            struct page *page)
 {
+    const uint32_t end = (uint32_t)MAX(inode->size, inode->writes_to);
+    uint32_t to = end / PAGE == page->index ? PAGE : 0;
+    while (to > end % PAGE && page->bytes[to - 1] == 0)
+        to--;
+    if (to <= end % PAGE)
+        return;
+    kernel_trace(&kernel->device, inode->ino, "zeroes from=%u to=%u", end, page->index * PAGE + to);
+    memset(page->bytes + end % PAGE, 0, to - end % PAGE);
+}
+
+/* The caller has the lock. unlocks: it ends when the writeback has begun. */
+static int write_back(const struct kernel *kernel, struct inode *inode, struct page *page,
+                      bool unlocks)
+{
+    const uint64_t offset = (uint64_t)page->index * PAGE;
     await_writeback(page);
     const bool dirty = page->writeback = page->dirty;
     page->dirty = false;
+    if (dirty)
+        kernel_trace(&kernel->device, inode->ino, "writes back page=%u", page->index);
+    if (dirty && kernel->is_recent)
+        zero_behind_end(kernel, inode, page);
     if (unlocks)
         page_unlock(page);
     if (!dirty)
         return 0;
     while (inode->truncates)
         (void)waitq_wait(&inode->lock.wait, 0); /* P10 */
-    const uint64_t offset = (uint64_t)page->index * PAGE;
     const size_t bytes =
         MIN((uint64_t)PAGE, inode->size - (inode->size < offset ? inode->size : offset));
     inode->sending++;
@@ -204,7 +233,7 @@ void pages_drop(struct kernel *kernel, struct inode *inode, uint64_t from, uint6
         struct page *page = page_grab(kernel, inode, index, false);
         if (!page)
             continue;
-        (void)write_back(inode, page, false); /* Linux tells the next fsync */
+        (void)write_back(kernel, inode, page, false); /* Linux tells the next fsync */
         inode->pages[index] = NULL;
         page->refs--;
         page_leave(page);
@@ -229,17 +258,17 @@ void pages_zero(struct kernel *kernel, struct inode *inode, uint64_t from, uint6
     }
 }
 
-static int pages_write_back(struct kernel_file *file)
+static int pages_write_back(struct kernel_file *file, uint64_t from, uint64_t to)
 {
     int result = 0;
-    for (uint64_t index = 0; index < KERNEL_PAGES; index++) {
+    for (uint64_t index = from / PAGE; index < KERNEL_PAGES && index * PAGE < to; index++) {
         const struct page *there = file->inode->pages[index];
         struct page *page = there && (there->dirty || there->writeback)
                                 ? page_grab(file->kernel, file->inode, index, false)
                                 : NULL;
         if (!page)
             continue;
-        const int written = write_back(file->inode, page, true);
+        const int written = write_back(file->kernel, file->inode, page, true);
         result = MIN(result, written);
         page_put(page);
     }
@@ -272,6 +301,8 @@ static int forget_pages(void *context, const struct fuse_notify_inval_inode_out 
 static int store_size(void *context, const struct fuse_notify_store_out *what)
 {
     const struct kernel *kernel = context;
+    if (kernel->store_stall_ns)
+        fiber_sleep(kernel->store_stall_ns);
     stall();
     struct inode *inode = inode_find(context, what->nodeid);
     if (!inode)
@@ -343,10 +374,10 @@ int kernel_open(struct kernel *kernel, uint64_t ino, uint32_t flags, struct kern
                                  .fh = out.fh,
                                  .flags = flags,
                                  .direct = out.open_flags & FOPEN_DIRECT_IO};
-    assert(!file->direct || flags == O_WRONLY);
+    assert(!file->direct || flags == O_WRONLY || kernel->is_recent);
     list_push_back(&kernel->files, &file->link);
     list_init(&file->writer);
-    if (flags == O_RDWR)
+    if ((flags & O_ACCMODE) == O_RDWR)
         list_push_back(&file->inode->writers, &file->writer);
     kernel_dawdle();
     fiber_sleep(kernel->call_stall_ns);
@@ -366,6 +397,16 @@ void kernel_stall_drops(struct kernel *kernel, uint64_t ns)
     kernel->drop_stall_ns = ns;
 }
 
+void kernel_stall_stores(struct kernel *kernel, uint64_t ns)
+{
+    kernel->store_stall_ns = ns;
+}
+
+int kernel_write_back(struct kernel_file *file)
+{
+    return pages_write_back(file, 0, UINT64_MAX);
+}
+
 static bool is_written_back(const struct inode *inode)
 {
     for (uint32_t index = 0; index < KERNEL_PAGES; index++) {
@@ -380,7 +421,7 @@ int kernel_close(struct kernel_file *file)
 {
     const struct fuse_flush_in flush = {.fh = file->fh};
     const struct fuse_release_in release = {.fh = file->fh, .flags = file->flags};
-    const int written = pages_write_back(file);
+    const int written = pages_write_back(file, 0, UINT64_MAX);
     const int flushed = ask_of(file, FUSE_FLUSH, &flush, sizeof flush);
     list_remove(&file->writer);
     while (is_written_back(file->inode))
@@ -395,7 +436,7 @@ int kernel_fsync(struct kernel_file *file)
 {
     const struct fuse_fsync_in in = {.fh = file->fh};
     lock_take(&file->inode->lock, true);
-    int result = pages_write_back(file);
+    int result = pages_write_back(file, 0, UINT64_MAX);
     if (result == 0)
         result = ask_of(file, FUSE_FSYNC, &in, sizeof in);
     lock_give(&file->inode->lock);
@@ -453,6 +494,7 @@ int kernel_write(struct kernel_file *file, uint64_t offset, struct slice bytes)
 {
     int result = 0;
     lock_take(&file->inode->lock, true);
+    offset = file->flags & O_APPEND ? file->inode->size : offset;
     if (file->direct) {
         pages_drop(file->kernel, file->inode, offset, offset + bytes.bytes); /* P7 */
         kernel_dawdle();
@@ -460,12 +502,14 @@ int kernel_write(struct kernel_file *file, uint64_t offset, struct slice bytes)
     } else {
         zero_up_to(file, file->inode->size, offset);
         file->inode->resizes = offset + bytes.bytes > file->inode->size;
+        file->inode->writes_to = offset + bytes.bytes;
     }
     for (size_t done = 0; !file->direct && done < bytes.bytes && result >= 0; done += result)
         result = write_through(file, offset + done,
                                slice_of((const uint8_t *)bytes.data + done, bytes.bytes - done));
     grow(file->kernel, file->inode, result < 0 ? 0 : offset + bytes.bytes, "write");
     file->inode->resizes = false;
+    file->inode->writes_to = 0;
     lock_give(&file->inode->lock);
     return MIN(result, 0);
 }
@@ -526,7 +570,7 @@ int kernel_punch(struct kernel_file *file, uint64_t offset, uint64_t bytes)
                                          .length = bytes,
                                          .mode = FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE};
     lock_take(&file->inode->lock, true);
-    int result = pages_write_back(file);
+    int result = pages_write_back(file, 0, UINT64_MAX);
     if (result == 0)
         result = ask_of(file, FUSE_FALLOCATE, &in, sizeof in);
     fiber_sleep(file->kernel->call_stall_ns);
@@ -538,8 +582,17 @@ int kernel_punch(struct kernel_file *file, uint64_t offset, uint64_t bytes)
     return result;
 }
 
+/* P11 */
+static void map(struct kernel_file *file)
+{
+    if (file->direct && !file->is_mapped)
+        pages_drop(file->kernel, file->inode, 0, UINT64_MAX);
+    file->is_mapped = true;
+}
+
 int kernel_load(struct kernel_file *file, uint64_t offset, void *bytes, uint32_t count)
 {
+    map(file);
     struct page *page = file->inode->pages[offset / PAGE];
     const bool fetches = !page || !page->valid;
     if (offset + count > file->inode->size)
@@ -553,9 +606,27 @@ int kernel_load(struct kernel_file *file, uint64_t offset, void *bytes, uint32_t
     return offset + count > file->inode->size ? -ENODATA : 0;
 }
 
+/* P11 */
+static int read_direct(struct kernel_file *file, uint64_t offset, void *bytes, uint32_t count)
+{
+    const struct fuse_read_in in = {.fh = file->fh,
+                                    .offset = offset,
+                                    .size = count,
+                                    .read_flags = FUSE_READ_LOCKOWNER,
+                                    .flags = file->flags};
+    const struct kernel_question question = {
+        FUSE_READ, file->inode->ino, {slice_of(&in, sizeof in)}};
+    int result = pages_write_back(file, offset, offset + count);
+    if (result == 0)
+        result = kernel_ask(&file->kernel->device, &question, bytes, count);
+    return result < 0 ? result : result < (int)count ? -ENODATA : 0;
+}
+
 /* P2 */
 int kernel_read(struct kernel_file *file, uint64_t offset, void *bytes, uint32_t count)
 {
+    if (file->direct)
+        return read_direct(file, offset, bytes, count);
     const struct fuse_getattr_in in = {.getattr_flags = FUSE_GETATTR_FH, .fh = file->fh};
     struct fuse_attr attr;
     const int result = inode_refresh(file->kernel, file->inode->ino, &in, &attr);
@@ -566,6 +637,7 @@ int kernel_read(struct kernel_file *file, uint64_t offset, void *bytes, uint32_t
 int kernel_store(struct kernel_file *file, uint64_t offset, struct slice bytes)
 {
     struct page *page;
+    map(file);
     if (offset + bytes.bytes > file->inode->size)
         return -ENODATA;
     const int result = page_fetch(file, offset / PAGE, &page);

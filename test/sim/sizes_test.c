@@ -6,19 +6,22 @@
  * mapping, add room by ftruncate and fallocate, make holes, and cut off the last cells. Only its
  * owner changes a cell, so a reader knows the oldest stamp that it may get. At the end the file is
  * read anew. A program asks for the size before it loads through a mapping (docs/limits.md). The
- * first files have a fixed scene. Virtual time; arguments: seeds. */
+ * first files have a fixed scene. The last ones also get direct reads, appends, and loads just after
+ * an open. Virtual time; arguments: seeds. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 
+#include "base/log.h"
 #include "base/random.h"
 #include "cell.h"
 #include "cluster.h"
 #include "kernel.h"
 
-enum { SEEDS = 4, NODES = 3, MOUNTS = 3, PROGRAMS = 3 * MOUNTS, FILES = 30 };
+enum { SEEDS = 4, NODES = 3, MOUNTS = 3, PROGRAMS = 3 * MOUNTS, FILES = 45 };
+enum { OLD_FILES = 30 }; /* the others meet a recent kernel, the first in a scene */
 enum { CELLS = KERNEL_PAGES * KERNEL_PAGE_BYTES / CELL_BYTES, NEAR = 4, CUTS = 8, NONE = CELLS };
 enum { NO_PROCESS = 1 << 30 };    /* numbers of threads: the daemon finds none of them in /proc */
 enum { ADDERS = 4 };              /* scenes: by either call, with the write lease and without */
@@ -43,10 +46,12 @@ struct file {
     uint32_t next;
     uint32_t reach;          /* no call that has begun makes it longer */
     bool truncates;          /* nobody may go further meanwhile: it would be cut off */
+    bool has_more;           /* than reach, perhaps: a fallocate has overtaken a cut */
     bool adds;               /* programs call ftruncate and fallocate */
     uint32_t cuts;           /* that programs may still make */
     uint32_t calls_per_open; /* on average */
     uint32_t gaps;           /* calls that have begun to make it longer, or a hole */
+    uint32_t extends;        /* under way */
     uint32_t fallocates;     /* under way. One may add again what a cut has taken. */
 };
 
@@ -92,6 +97,18 @@ static void expect(struct run *run, bool is_so, const char *what)
 
 /* ---- calls ---------------------------------------------------------------------------------- */
 
+static bool is_recent(const struct run *run)
+{
+    return run->files > OLD_FILES;
+}
+
+static may_yield void reopen(struct program *program)
+{
+    struct run *run = program->run;
+    CHECK(kernel_close(program->file));
+    CHECK(kernel_open(run->kernels[program->mount], run->file.ino, program->flags, &program->file));
+}
+
 static may_yield void look(struct program *program, uint32_t index, bool maps)
 {
     struct run *run = program->run;
@@ -102,11 +119,15 @@ static may_yield void look(struct program *program, uint32_t index, bool maps)
     struct fuse_attr attr;
     if (oldest == CELL_ZERO && cuts == 0)
         return;
-    if (maps)
+    if (maps && is_recent(run) && below(run, 4) == 0)
+        reopen(program);
+    else if (maps)
         CHECK(kernel_getattr(run->kernels[program->mount], run->file.ino, &attr));
     const uint64_t began_ns = env_now_ns();
     const int result =
         (maps ? kernel_load : kernel_read)(program->file, index * CELL_BYTES, bytes, sizeof bytes);
+    log_debug("look", "thread=%x at=%u maps=%d result=%d stamp=%u oldest=%u", program->thread,
+              index * CELL_BYTES, maps, result, result ? 0 : cell_stamp(bytes, index), oldest);
     expect(run,
            maps || result < 0 || !is_whole || gaps != run->file.gaps ||
                env_now_ns() >= began_ns + SHORT_NS || cell_stamp(bytes, index) != CELL_ZERO,
@@ -154,13 +175,23 @@ static may_yield void punch(struct program *program)
 
 static may_yield void extend(struct program *program)
 {
-    struct file *file = &program->run->file;
-    if (file->truncates && file->next == file->reach)
+    struct run *run = program->run;
+    struct file *file = &run->file;
+    const bool appends = program->flags & O_APPEND;
+    const bool is_at_rest = !file->truncates && file->extends + file->fallocates == 0;
+    if (appends ? !is_at_rest || file->next < file->reach || file->has_more
+                : file->truncates && file->next == file->reach)
         return;
     file->gaps++;
     program->own = file->next++;
     file->reach = MAX(file->reach, file->next);
+    file->extends++;
+    file->truncates |= appends; /* nobody else moves the end meanwhile */
     change(program, false);
+    file->truncates &= !appends;
+    file->extends--;
+    if (appends) /* the kernel has counted from the end that it knew */
+        CHECK(kernel_getattr(run->kernels[program->mount], file->ino, &(struct fuse_attr){0}));
 }
 
 static may_yield void add_room(struct program *program, bool truncates)
@@ -200,6 +231,7 @@ static may_yield void cut(struct program *program)
     for (uint32_t i = kept; i < end; i++)
         file->cells[i].cuts++;
     file->cuts--;
+    file->has_more = file->fallocates > 0;
     file->truncates = true;
     file->reach = file->next = kept;
     CHECK(kernel_truncate(program->file, kept * CELL_BYTES));
@@ -213,7 +245,8 @@ static may_yield void call(struct program *program)
 {
     struct run *run = program->run;
     const uint32_t next = run->file.next, back = 1 + below(run, 2 * NEAR), choice = below(run, 8);
-    const bool writes = program->flags != O_RDONLY;
+    const uint32_t mode = program->flags & O_ACCMODE;
+    const bool writes = mode != O_RDONLY;
     if (writes && choice == 0)
         extend(program);
     else if (writes && choice == 1 && run->file.cuts > 0 && below(run, 4) == 0)
@@ -222,9 +255,9 @@ static may_yield void call(struct program *program)
         add_room(program, below(run, 2));
     else if (writes && choice == 2 && run->files % 2 && program->own != NONE && below(run, 4) == 0)
         punch(program);
-    else if (program->flags == O_RDWR && choice < 5 && program->own != NONE)
+    else if (mode == O_RDWR && choice < 5 && program->own != NONE)
         change(program, true);
-    else if (program->flags != O_WRONLY && next >= back)
+    else if (mode != O_WRONLY && next >= back)
         look(program, next - back, below(run, 2));
 }
 
@@ -233,6 +266,7 @@ static may_yield void call(struct program *program)
 static void program_fiber(void *arg)
 {
     static const uint32_t modes[] = {O_RDWR, O_RDWR, O_RDONLY, O_WRONLY};
+    static const uint32_t extras[] = {0, 0, O_DIRECT, O_APPEND};
     struct program *program = arg;
     struct run *run = program->run;
     const bool mixes = (run->files + program->mount) % 4 != 0; /* else none on this mount does */
@@ -240,6 +274,7 @@ static void program_fiber(void *arg)
     program->own = NONE;
     while (run->file.next < CELLS && !run->failed) {
         program->flags = modes[mixes ? below(run, 4) : 2 + below(run, 2)];
+        program->flags |= is_recent(run) ? extras[below(run, 4)] : 0;
         CHECK(kernel_open(run->kernels[program->mount], run->file.ino, program->flags,
                           &program->file));
         const uint64_t think_ns = 200 * NS_PER_US << below(run, 8);
@@ -386,6 +421,39 @@ static void late_drop_fiber(void *arg)
     program->done = true;
 }
 
+/* T9. A truncation adds room, and the kernel hears of that late. Another mount writes into the room.
+ * A second program here reads the page, stores into it, and has it written back. */
+static void late_size_fiber(void *arg)
+{
+    struct program *program = arg;
+    struct run *run = program->run;
+    struct kernel *kernel = run->kernels[program->mount];
+    const bool adds = program == &run->programs[0], stores = program == &run->programs[MOUNTS];
+    const bool writes = program == &run->programs[1];
+    fiber_set_work(&program->thread);
+    CHECK(kernel_open(kernel, run->file.ino, program->mount ? O_WRONLY : O_RDWR, &program->file));
+    const uint64_t began_ns = env_now_ns();
+    for (uint32_t step = 1; step <= 6 && !run->failed; step++) {
+        fiber_sleep_until(began_ns + step * STEP_NS / 2);
+        if (step == 1 ? stores : writes && (step == 2 || step == 5))
+            extend(program);
+        if (step == 3 && adds)
+            CHECK(kernel_getattr(kernel, run->file.ino, &(struct fuse_attr){0}));
+        if (step == 4 && adds) {
+            kernel_stall_stores(kernel, 2 * STEP_NS);
+            add_room(program, true);
+            kernel_stall_stores(kernel, 0);
+        }
+        if (step == 6 && stores) {
+            change(program, true);
+            CHECK(kernel_write_back(program->file));
+        }
+    }
+    fiber_sleep_until(began_ns + 10 * STEP_NS);
+    CHECK(run->failed ? 0 : kernel_close(program->file));
+    program->done = true;
+}
+
 static void make_fiber(void *arg)
 {
     struct program *program = arg;
@@ -471,6 +539,8 @@ static bool run_seed(uint64_t seed, bool asked)
     }
     perform(run, MOUNTS, run->daemons, mount_fiber);
     while (run->files < FILES && !run->failed) {
+        for (uint32_t i = 0; i < MOUNTS && run->files == OLD_FILES; i++)
+            kernel_be_recent(run->kernels[i]);
         perform(run, 1, run->hosts, make_fiber);
         if (run->files <= SCENES)
             perform(run, MOUNTS + 1, run->hosts,
@@ -478,6 +548,8 @@ static bool run_seed(uint64_t seed, bool asked)
                     : run->files <= PUNCHERS ? late_puncher_fiber
                     : run->files <= WRITERS  ? late_writer_fiber
                                              : late_drop_fiber);
+        else if (run->files == OLD_FILES + 1)
+            perform(run, MOUNTS + 1, run->hosts, late_size_fiber);
         else
             perform(run, PROGRAMS, run->hosts, program_fiber);
         perform(run, MOUNTS, run->hosts, verify_fiber);

@@ -348,7 +348,9 @@ static may_yield int reply_set(struct fuse_request *request, bool cuts, uint32_t
 {
     struct fuse_front *front = request->front;
     struct fuse_attr_out out;
-    const bool drops = cuts && fuse_tail_after_cut(request, attr);
+    const int drops = cuts ? fuse_tail_after_cut(request, attr, drop) : 0;
+    if (drops < 0)
+        return drops;
     if (!cuts)
         fuse_tail_secure(request, attr, 0);
     const uint64_t told = fuse_kernel_size(front, attr->ino);

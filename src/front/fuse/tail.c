@@ -343,6 +343,24 @@ static may_yield int spare_tail(struct fuse_request *request, const struct wire_
     return from < to ? spare_begin(front, attr->ino, from, to) : 0;
 }
 
+/* T9, before a truncation or after it. grows: others may have written behind the kernel's size.
+ * It begins the drop if bytes are spared. */
+static may_yield int spare_and_store(struct fuse_request *request, const struct wire_attr *attr,
+                                     bool grows, struct fuse_drop *drop)
+{
+    struct fuse_front *front = request->front;
+    const uint64_t ino = request->head.nodeid;
+    const int result = grows && client_is_mixed(front->client, ino) ? spare_tail(request, attr) : 0;
+    if (result < 0)
+        return result;
+    if (has_spare(front, ino) && list_empty(&drop->link))
+        fuse_drop_begins(front, drop, ino);
+    if (grows)
+        fuse_store_size(request, attr, false);
+    spares_confirm(request);
+    return 0;
+}
+
 /* The kernel cuts its pages only if it takes the file for longer. Pages into which programs may
  * store are read under the write lease, so they are right. */
 int fuse_tail_before_cut(struct fuse_request *request, struct fuse_drop *drop)
@@ -354,19 +372,12 @@ int fuse_tail_before_cut(struct fuse_request *request, struct fuse_drop *drop)
     if (!client_is_mixed(client, ino) && !client_has_grown(client, ino))
         return 0;
     int result = client_getattr(client, &request->cred, ino, &attr);
-    const bool grows = result == 0 && attr.size > 0 && client_has_grown(client, ino);
-    if (grows && client_is_mixed(client, ino))
-        result = spare_tail(request, &attr);
-    if (result < 0)
-        return result;
-    if (has_spare(front, ino))
-        fuse_drop_begins(front, drop, ino);
-    if (grows)
-        fuse_store_size(request, &attr, false);
-    spares_confirm(request);
+    if (result == 0)
+        result =
+            spare_and_store(request, &attr, attr.size > 0 && client_has_grown(client, ino), drop);
     if (!has_spare(front, ino))
         fuse_drop_ends(front, drop);
-    return 0;
+    return result;
 }
 
 /* zeroed_to: the kernel zeroes from its size to there. */
@@ -380,13 +391,19 @@ static bool is_told(struct fuse_request *request, uint64_t ino, uint64_t zeroed_
     return true;
 }
 
-bool fuse_tail_after_cut(struct fuse_request *request, const struct wire_attr *attr)
+/* Others may have written while the truncation waited for them, or into its new room since. */
+int fuse_tail_after_cut(struct fuse_request *request, const struct wire_attr *attr,
+                        struct fuse_drop *drop)
 {
     struct fuse_front *front = request->front;
     const bool grown = client_has_grown(front->client, attr->ino);
     const bool stores = attr->size > 0 && (grown ? attr->size > fuse_sure_size(front, attr->ino)
                                                  : !is_told(request, attr->ino, attr->size));
-    if (stores)
+    const bool spares = stores && !PLANT(FUSE_LATE_GROWTH_UNSPARED);
+    const int result = spares ? spare_and_store(request, attr, true, drop) : 0;
+    if (result < 0)
+        return result;
+    if (stores && !spares)
         fuse_store_size(request, attr, false);
     const bool may_stay =
         !fuse_has_size(front, attr->ino) || fuse_kernel_size(front, attr->ino) == attr->size;

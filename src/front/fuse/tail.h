@@ -70,9 +70,10 @@ void fuse_tail_dropped(const struct fuse_front *front, uint64_t ino, uint64_t ma
 /* Before a truncation. 0, -ENOMEM, -EIO, or errors of client_getattr. If it has begun the drop, the
  * caller drops the pages after any answer, and then ends it. */
 may_yield must_check int fuse_tail_before_cut(struct fuse_request *request, struct fuse_drop *drop);
-/* Before its answer. True: the kernel will not drop its pages; the caller does, after it. */
-may_yield must_check bool fuse_tail_after_cut(struct fuse_request *request,
-                                              const struct wire_attr *attr);
+/* Before its answer. 1: the kernel will not drop its pages; the caller does, after it. Else 0,
+ * -ENOMEM or -EIO. It may begin the drop, too. */
+may_yield must_check int fuse_tail_after_cut(struct fuse_request *request,
+                                             const struct wire_attr *attr, struct fuse_drop *drop);
 /* Before the answer to another verb that may make the kernel's file longer, to this size.
  * zeroed_to: the kernel would zero from its own size to there. */
 may_yield void fuse_tail_secure(struct fuse_request *request, const struct wire_attr *attr,
