@@ -23,6 +23,7 @@
  * |  56 | 4 | status        | reply: 0 or a negative error (base/errors_table.h) |
  * |  60 | 4 | served_us     | reply: how long the server has had the request; 0: not told |
  *
+ * In a pulse, served_us is the age of the sign (net/pulse.c).
  * The payload carries its own checksums in the body, per 4 KiB block. */
 struct wire_header {
     uint32_t magic;

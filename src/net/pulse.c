@@ -12,7 +12,8 @@
  *
  *     a pulse   The client sends one to each server, every PULSE_NS. It does so while a call for
  *               bytes of a file is older than that, and its connection is busy and moves.
- *     a crawl   Bytes have come for LOOK_NS, and no message has ended. Pulses are behind them.
+ *     a crawl   Bytes have come for a look's time, and no message has ended. Pulses are behind
+ *               them. A relay passes only whole messages on. So it sends a pulse for each crawl.
  *
  * The client learns more from its looks. A group whose replies arrive is not stalled (N4 in
  * throttle.c). A server whose host confirms bytes can be reached (V2 in way.c).
@@ -25,9 +26,8 @@
  *     while its link has room.
  * U4. A client that forges signs is waited for. So is one that answers -ERR_BUSY again and again.
  *
- * Limits. A relay passes whole messages on, so the server behind it sees no crawl. Nor is there one
- * if pulses stand behind many small messages: a fast link has become slow at once. A link that
- * loses all for a lease is a silent one. A pulse takes about 150 bytes of the link. */
+ * Limits. There is no crawl if pulses stand behind many small messages: a fast link has become slow
+ * at once. A link that loses all for a lease is a silent one. A pulse takes about 150 bytes. */
 #include "net/rpc_internal.h"
 
 #include "env/progress.h"
@@ -35,7 +35,6 @@
 enum { MOVED_MIN_BYTES = 1024 }; /* between two looks; pulses and polls are less */
 #define PULSE_NS  (200 * NS_PER_MS)
 #define LINGER_NS NS_PER_S /* TCP stands still after a loss, and small calls follow large ones */
-#define LOOK_NS   (100 * NS_PER_MS)
 
 static void flow_note(struct rpc_flow *flow, const struct conn_progress *progress)
 {
@@ -45,13 +44,23 @@ static void flow_note(struct rpc_flow *flow, const struct conn_progress *progres
     flow->delivered = false;
 }
 
+static bool crawls(const struct rpc_flow *flow, const struct conn_progress *progress)
+{
+    return !flow->delivered && progress->received_bytes > flow->received_bytes;
+}
+
+static void say(struct rpc *rpc, struct conn *conn, struct wire_header header)
+{
+    header.type = RPC_PING;
+    uint32_t head_bytes = rpc_encode(rpc, &header, NULL, 0, NULL, 0);
+    conn_send(conn, rpc->scratch, head_bytes, (struct buf_slice){0});
+}
+
 /* ---- the client ------------------------------------------------------------------------------ */
 
 void rpc_pulse(struct rpc_conn *rconn, int status)
 {
-    struct wire_header header = {.type = RPC_PING, .flags = WIRE_REPLY, .status = status};
-    uint32_t head_bytes = rpc_encode(rconn->rpc, &header, NULL, 0, NULL, 0);
-    conn_send(rconn->conn, rconn->rpc->scratch, head_bytes, (struct buf_slice){0});
+    say(rconn->rpc, rconn->conn, (struct wire_header){.flags = WIRE_REPLY, .status = status});
 }
 
 static const struct rpc_async *oldest_data_call(const struct rpc_conn *rconn)
@@ -127,12 +136,28 @@ void rpc_pulses_watch(struct rpc *rpc, const struct rpc_call *call)
         timer_arm(&rpc->pulses.timer, env_now_ns() + PULSE_NS);
 }
 
+/* ---- a relay --------------------------------------------------------------------------------- */
+
+void rpc_pulse_for(struct rpc *rpc, struct conn *client, struct rpc_flow *flow, struct conn *server)
+{
+    struct conn_progress progress;
+    conn_progress(client, &progress);
+    const uint64_t age_us = MIN((env_now_ns() - flow->looked_ns) / NS_PER_US, (uint64_t)UINT32_MAX);
+    const struct wire_header pulse = {
+        .flags = WIRE_REPLY, .status = -ERR_BUSY, .served_us = (uint32_t)age_us}; /* U2 */
+    if (crawls(flow, &progress))
+        say(rpc, server, pulse);
+    flow_note(flow, &progress);
+}
+
 /* ---- the server ------------------------------------------------------------------------------ */
 
 void rpc_pulse_hear(struct rpc_conn *rconn, const struct wire_header *header)
 {
+    struct rpc_flow *flow = &rconn->flow;
+    const uint64_t now_ns = env_now_ns(), age_ns = header->served_us * NS_PER_US;
     if (header->type == RPC_PING && header->status == -ERR_BUSY)
-        rconn->flow.sign_ns = env_now_ns();
+        flow->sign_ns = MAX(flow->sign_ns, now_ns - MIN(age_ns, now_ns));
 }
 
 /* Many calls may wait for one client. They share the looks. */
@@ -140,10 +165,10 @@ static void look_at_client(struct rpc_conn *rconn)
 {
     struct rpc_flow *flow = &rconn->flow;
     struct conn_progress progress;
-    if (env_now_ns() < flow->looked_ns + LOOK_NS)
+    if (env_now_ns() < flow->looked_ns + RPC_LOOK_NS)
         return;
     conn_progress(rconn->conn, &progress);
-    if (!flow->delivered && progress.received_bytes > flow->received_bytes)
+    if (crawls(flow, &progress))
         flow->sign_ns = MAX(flow->sign_ns, flow->looked_ns); /* U2 */
     flow_note(flow, &progress);
 }
@@ -152,7 +177,7 @@ static void vigil_due(struct timer *timer)
 {
     struct rpc_vigil *vigil = container_of(timer, struct rpc_vigil, timer);
     struct rpc_async *async = vigil->async;
-    timer_arm(timer, env_now_ns() + LOOK_NS);
+    timer_arm(timer, env_now_ns() + RPC_LOOK_NS);
     if (!async->conn)
         return; /* the call is about to end */
     look_at_client(async->conn);
@@ -171,7 +196,7 @@ void rpc_vigil_begin(struct rpc_vigil *vigil, struct rpc_async *async, uint64_t 
 {
     *vigil = (struct rpc_vigil){.async = async, .silence_ns = silence_ns, .limit_ns = limit_ns};
     timer_init(&vigil->timer, vigil_due);
-    timer_arm(&vigil->timer, env_now_ns() + LOOK_NS);
+    timer_arm(&vigil->timer, env_now_ns() + RPC_LOOK_NS);
 }
 
 bool rpc_vigil_end(struct rpc_vigil *vigil)

@@ -24,6 +24,8 @@ bool rpc_vigil_end(struct rpc_vigil *vigil);
 
 /* ---- for the files of net/ only -------------------------------------------------------------- */
 
+#define RPC_LOOK_NS (100 * NS_PER_MS) /* between two looks at a client's connection */
+
 /* Of a connection. */
 struct rpc_flow {
     uint64_t looked_ns;
@@ -45,6 +47,10 @@ void rpc_pulses_init(struct rpc *rpc);
 void rpc_pulses_watch(struct rpc *rpc, const struct rpc_call *call);
 /* Send an answer that nobody waits for. status: 0, or -ERR_BUSY for a full link. */
 void rpc_pulse(struct rpc_conn *rconn, int status);
+/* A relay looks at the connection of a client, and sends the server a pulse if it crawls. The
+ * server must have been sent the client's HELLO. */
+void rpc_pulse_for(struct rpc *rpc, struct conn *client, struct rpc_flow *flow,
+                   struct conn *server);
 /* An answer has come for which no call waits. */
 void rpc_pulse_hear(struct rpc_conn *rconn, const struct wire_header *header);
 

@@ -11,6 +11,7 @@
  *     server, such as the applier, keeps the role of a node. Nobody says HELLO as a node this way.
  * Y2. Nothing is passed on twice. The second relay would see the key of the first, and introduce
  *     any client as a node.
+ * Y3. The far server learns that a message of the client is still arriving here (pulse.c).
  *
  * Limits. RELAYS_MAX at a time, to nodes of the map only. Messages take memory like those of
  * clients (rpc_door.c): a large one waits until there is some, and until the other side has taken
@@ -48,6 +49,8 @@ struct relay {
     uint32_t early_count;
     bool connecting;
     struct net_addr addr;
+    struct timer look;    /* Y3; armed from the client's first message on */
+    struct rpc_flow flow; /* of the client */
 };
 
 static void side_end(struct side *side)
@@ -64,6 +67,7 @@ static void side_end(struct side *side)
 static void relay_end(struct relay *relay)
 {
     struct list *link;
+    timer_cancel(&relay->look);
     side_end(&relay->near);
     side_end(&relay->far);
     while ((link = list_pop_front(&relay->early)))
@@ -82,6 +86,15 @@ static void pass(struct conn *to, struct msg *msg)
     msg_free(msg);
 }
 
+/* Y3 */
+static void look_due(struct timer *timer)
+{
+    struct relay *relay = container_of(timer, struct relay, look);
+    timer_arm(timer, env_now_ns() + RPC_LOOK_NS);
+    if (relay->far.conn)
+        rpc_pulse_for(relay->rpc, relay->near.conn, &relay->flow, relay->far.conn);
+}
+
 static void message(struct conn *conn, void *context, struct msg *msg)
 {
     struct side *side = context;
@@ -89,6 +102,11 @@ static void message(struct conn *conn, void *context, struct msg *msg)
     assert(side->conn == conn);
     rpc_door_release(relay->rpc, side->receiving_bytes);
     side->receiving_bytes = 0;
+    if (side == &relay->near) {
+        relay->flow.delivered = true;
+        if (relay->look.heap_index == 0)
+            timer_arm(&relay->look, env_now_ns() + RPC_LOOK_NS);
+    }
     if (side->other->conn) {
         pass(side->other->conn, msg);
         if (rpc_door_overflows(relay->rpc, side->other->conn, RELAY_UNREAD_MAX))
@@ -230,6 +248,7 @@ void rpc_relay_begin(struct rpc *rpc, struct conn *near, uint32_t node)
     list_init(&relay->near.link);
     list_init(&relay->far.link);
     list_init(&relay->early);
+    timer_init(&relay->look, look_due);
     list_push_back(&rpc->relays, &relay->link);
     rpc->relay_count++;
     conn_set_ops(near, &ops, &relay->near);

@@ -4,10 +4,12 @@
  * of 1 MiB of another file fills its link meanwhile, in one direction. A near mount looks at the
  * note, and must see all of it. In one scene, the link's delay grows until no connection can be
  * made. In others the far mount stops or dies, or it hangs in the recall while it uses a fast link.
- * Then the near mount must not wait much longer than a lease.
+ * Then the near mount must not wait much longer than a lease after the last bytes have come.
  * In two, the near mount runs a program that the far one has just closed. It must not get ETXTBSY.
- * In the last scene, eight programs of a new mount begin to read at once. Nothing is sent twice.
+ * In one, eight programs of a new mount begin to read at once. Nothing is sent twice.
+ * In some, the far mount is cut off from the note's server, and reaches it through a relay.
  * Virtual time; arguments: seeds. */
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -31,10 +33,28 @@ static const struct scene {
     uint64_t bytes_per_ms; /* 0: the link is fast */
     bool writes;
     enum fate fate;
+    bool relayed;
 } scenes[] = {
-    {SLOW, false, LIVES}, {SLOW, true, LIVES},   {SLOWEST, false, LIVES}, {SLOWEST, true, LIVES},
-    {SLOW, false, LAGS},  {SLOW, false, STOPS},  {SLOW, true, DIES},      {0, false, HANGS},
-    {0, true, HANGS},     {SLOW, false, CLOSES}, {SLOW, true, CLOSES},    {SLOW, false, CROWDS},
+    {.bytes_per_ms = SLOW, .fate = LIVES},
+    {.bytes_per_ms = SLOW, .writes = true, .fate = LIVES},
+    {.bytes_per_ms = SLOWEST, .fate = LIVES},
+    {.bytes_per_ms = SLOWEST, .writes = true, .fate = LIVES},
+    {.bytes_per_ms = SLOW, .fate = LAGS},
+    {.bytes_per_ms = SLOW, .fate = STOPS},
+    {.bytes_per_ms = SLOW, .writes = true, .fate = DIES},
+    {.fate = HANGS},
+    {.writes = true, .fate = HANGS},
+    {.bytes_per_ms = SLOW, .fate = CLOSES},
+    {.bytes_per_ms = SLOW, .writes = true, .fate = CLOSES},
+    {.bytes_per_ms = SLOW, .fate = CROWDS},
+    {.bytes_per_ms = SLOW, .writes = true, .fate = LIVES, .relayed = true},
+    {.bytes_per_ms = SLOWEST, .writes = true, .fate = LIVES, .relayed = true},
+    {.bytes_per_ms = SLOW, .fate = LIVES, .relayed = true},
+    {.bytes_per_ms = SLOW, .fate = STOPS, .relayed = true},
+    {.bytes_per_ms = SLOW, .writes = true, .fate = DIES, .relayed = true},
+    {.writes = true, .fate = HANGS, .relayed = true},
+    {.bytes_per_ms = SLOW, .writes = true, .fate = STOPS},
+    {.bytes_per_ms = SLOW, .writes = true, .fate = STOPS, .relayed = true},
 };
 
 struct run {
@@ -43,6 +63,8 @@ struct run {
     struct client *far, *near;
     struct client_file *note, *big; /* the far mount's */
     uint64_t note_ino, program_ino;
+    uint32_t server;     /* the note's, from 0 */
+    uint64_t big_offset; /* of an object on that server */
     uint64_t seen_bytes;
     uint64_t waited_ns;
     bool looked;
@@ -62,6 +84,18 @@ static void write_some(struct run *run, struct client_file *file, uint64_t offse
     buf_put(buf);
 }
 
+/* The first object of the file that the note's server has. So its bytes share a connection with
+ * the recall. */
+static uint64_t offset_at_server(const struct run *run, struct client_file *file)
+{
+    const struct map_view *view = map_client_view(run->far->map);
+    const struct file_id id = {.ino = client_file_ino(file)};
+    uint32_t index = 0;
+    while (map_view_of_object(view, id, index)->primary != run->server + 1)
+        index++;
+    return (uint64_t)index * OBJECT_BYTES;
+}
+
 static void make_fiber(void *arg)
 {
     struct run *run = arg;
@@ -73,7 +107,9 @@ static void make_fiber(void *arg)
     CHECK(client_create(run->far, &root, &big, S_IFREG | 0644, true, &run->big));
     if (!run->failed) {
         run->note_ino = client_file_ino(run->note);
-        write_some(run, run->big, 0, BIG);
+        run->server = map_view_of_ino(map_client_view(map), run->note_ino)->primary - 1U;
+        run->big_offset = offset_at_server(run, run->big);
+        write_some(run, run->big, run->big_offset, BIG);
     }
     run->done = true;
 }
@@ -84,9 +120,9 @@ static void fill_fiber(void *arg)
     do {
         struct client_data data = {0};
         if (run->scene->writes)
-            write_some(run, run->big, 0, BIG);
+            write_some(run, run->big, run->big_offset, BIG);
         else
-            CHECK(client_read(run->big, 0, MIB, &data));
+            CHECK(client_read(run->big, run->big_offset, MIB, &data));
         client_data_fini(&data);
     } while (run->scene->fate == HANGS && !run->looked && !run->failed);
     run->filled = true;
@@ -99,12 +135,21 @@ static may_yield void hang(void *context, uint64_t ino, struct slice name, bool 
         fiber_sleep(MOMENT_NS);
 }
 
+static void set_link(struct sim *sim, uint64_t bytes_per_ms, uint64_t delay_ns)
+{
+    struct sim_net_config config = *sim_net_config(sim);
+    config.far_ns = delay_ns;
+    config.far_bytes_per_us = 100;
+    config.far_bytes_per_ms = bytes_per_ms;
+    sim_net_configure(sim, &config);
+}
+
 static void write_fiber(void *arg)
 {
     struct run *run = arg;
     while (!behind_is_plenty(run->far))
         fiber_sleep(MOMENT_NS);
-    write_some(run, run->big, 0, 1); /* both leases are new */
+    write_some(run, run->big, run->big_offset, 1); /* both leases are new */
     write_some(run, run->note, 0, PART);
     CHECK(client_fsync(run->big));
     CHECK(client_fsync(run->note));
@@ -167,13 +212,12 @@ static void exec_fiber(void *arg)
     run->done = true;
 }
 
-static void set_link(struct sim *sim, uint64_t bytes_per_ms, uint64_t delay_ns)
+/* How long the host of a stopped mount still sends, FULL_NS after the writes began. */
+static uint64_t left_to_send_ns(const struct scene *scene)
 {
-    struct sim_net_config config = *sim_net_config(sim);
-    config.far_ns = delay_ns;
-    config.far_bytes_per_us = 100;
-    config.far_bytes_per_ms = bytes_per_ms;
-    sim_net_configure(sim, &config);
+    if (!scene->writes || scene->bytes_per_ms == 0)
+        return 0;
+    return BIG / scene->bytes_per_ms * NS_PER_MS - FULL_NS;
 }
 
 static void play(struct run *run)
@@ -187,12 +231,14 @@ static void play(struct run *run)
     RUN_ON(far, make_fiber);
     if (fate == CLOSES)
         RUN_ON(near, make_program_fiber);
+    if (run->scene->relayed)
+        sim_partition(far, run->cluster.members[run->server].sim_node, true);
     sim_run_for(sim, 15 * NS_PER_S); /* the primary knows all open files by now */
     if (fate == CLOSES)
         RUN_ON(far, close_fiber);
     set_link(sim, run->scene->bytes_per_ms, MOMENT_NS);
     RUN_ON(far, write_fiber);
-    sim_run_for(sim, lives ? 0 : FULL_NS);
+    sim_run_for(sim, lives || (fate == STOPS && run->scene->bytes_per_ms == 0) ? 0 : FULL_NS);
     if (fate == CLOSES) {
         RUN_ON(near, exec_fiber);
         return;
@@ -204,8 +250,10 @@ static void play(struct run *run)
     if (fate == DIES)
         sim_node_power_off(far);
     RUN_ON(near, look_fiber);
+    printf("the near mount has waited %llu ms\n", (unsigned long long)(run->waited_ns / NS_PER_MS));
     if (!lives) {
-        EXPECT(run->waited_ns > META_LEASE_NS && run->waited_ns < FENCED_NS);
+        const uint64_t left_ns = fate == STOPS ? left_to_send_ns(run->scene) : 0;
+        EXPECT(run->waited_ns > META_LEASE_NS && run->waited_ns < left_ns + FENCED_NS);
         return;
     }
     EXPECT(run->seen_bytes == 2 * PART);
@@ -255,7 +303,7 @@ static bool run_seed(uint64_t seed, bool asked)
     (void)asked;
     struct run *run = calloc(1, sizeof *run);
     run->scene = &scenes[(seed - 1) % ARRAY_COUNT(scenes)];
-    cluster_start(&run->cluster, seed, 1, 1);
+    cluster_start(&run->cluster, seed, run->scene->relayed ? 2 : 1, 1);
     if (run->scene->fate == CROWDS)
         play_crowd(run);
     else
