@@ -8,12 +8,15 @@
  *
  * Way. Silence counts from the last *sign* that the client lives, and that its link is full. A
  * queue delays signs as it delays answers. But signs follow each other closely, and wait for no
- * question. There are two kinds.
+ * question. There are three kinds.
  *
  *     a pulse   The client sends one to each server, every PULSE_NS. It does so while a call for
  *               bytes of a file is older than that, and its connection is busy and moves.
  *     a crawl   Bytes have come for a look's time, and no message has ended. Pulses are behind
  *               them. A relay passes only whole messages on. So it sends a pulse for each crawl.
+ *     a lag     Bytes come, and our PING has had no answer for PULSE_NS. That answer is behind
+ *               them, and so are the pulses. This happens if a fast link becomes slow while many
+ *               small messages are under way. A client refuses a PING at once, and that will do.
  *
  * The client learns more from its looks. A group whose replies arrive is not stalled (N4 in
  * throttle.c). A server whose host confirms bytes can be reached (V2 in way.c).
@@ -21,16 +24,18 @@
  * Invariants.
  * U1. A sign only puts a deadline off. It grants nothing, and prolongs no lease.
  * U2. A client that is dead, stopped or cut off gives no sign. Only what it had sent still arrives.
- *     A crawl counts from the look before it. So bytes that come at once put nothing off.
+ *     A crawl or lag counts from the look before it. So bytes that come at once put nothing off.
  * U3. Other traffic is no sign. So a client that lives, but hangs in a recall, is still fenced
  *     while its link has room.
  * U4. A client that forges signs is waited for. So is one that answers -ERR_BUSY again and again.
  *
- * Limits. There is no crawl if pulses stand behind many small messages: a fast link has become slow
- * at once. A link that loses all for a lease is a silent one. A pulse takes about 150 bytes. */
+ * Limits. The host of a stopped or killed client goes on sending what its socket has taken. These
+ * bytes look like those of a live client. A round trip of more than PULSE_NS looks like a full link
+ * while bytes flow. A link that loses all for a lease is a silent one. A pulse takes 150 bytes. */
 #include "net/rpc_internal.h"
 
 #include "env/progress.h"
+#include "format/wire_net.h"
 
 enum { MOVED_MIN_BYTES = 1024 }; /* between two looks; pulses and polls are less */
 #define PULSE_NS  (200 * NS_PER_MS)
@@ -51,8 +56,10 @@ static bool crawls(const struct rpc_flow *flow, const struct conn_progress *prog
 
 static void say(struct rpc *rpc, struct conn *conn, struct wire_header header)
 {
+    static const struct wire_ping_req req;
     header.type = RPC_PING;
-    uint32_t head_bytes = rpc_encode(rpc, &header, NULL, 0, NULL, 0);
+    uint32_t head_bytes =
+        rpc_encode(rpc, &header, header.flags & WIRE_REPLY ? NULL : &req, sizeof req, NULL, 0);
     conn_send(conn, rpc->scratch, head_bytes, (struct buf_slice){0});
 }
 
@@ -156,8 +163,21 @@ void rpc_pulse_hear(struct rpc_conn *rconn, const struct wire_header *header)
 {
     struct rpc_flow *flow = &rconn->flow;
     const uint64_t now_ns = env_now_ns(), age_ns = header->served_us * NS_PER_US;
-    if (header->type == RPC_PING && header->status == -ERR_BUSY)
+    if (header->type != RPC_PING)
+        return;
+    if (header->request_id == flow->ping_id)
+        flow->ping_id = 0;
+    if (header->status == -ERR_BUSY)
         flow->sign_ns = MAX(flow->sign_ns, now_ns - MIN(age_ns, now_ns));
+}
+
+/* It is no call, because it has no deadline and must not wait in a jam. */
+static void ping(struct rpc_conn *rconn)
+{
+    struct rpc_flow *flow = &rconn->flow;
+    flow->ping_id = ++rconn->rpc->next_request_id;
+    flow->ping_ns = env_now_ns();
+    say(rconn->rpc, rconn->conn, (struct wire_header){.request_id = flow->ping_id});
 }
 
 /* Many calls may wait for one client. They share the looks. */
@@ -168,8 +188,12 @@ static void look_at_client(struct rpc_conn *rconn)
     if (env_now_ns() < flow->looked_ns + RPC_LOOK_NS)
         return;
     conn_progress(rconn->conn, &progress);
-    if (crawls(flow, &progress))
+    const bool came = progress.received_bytes >= flow->received_bytes + MOVED_MIN_BYTES;
+    const bool lags = came && flow->ping_id != 0 && env_now_ns() >= flow->ping_ns + PULSE_NS;
+    if (crawls(flow, &progress) || lags)
         flow->sign_ns = MAX(flow->sign_ns, flow->looked_ns); /* U2 */
+    if (came && flow->ping_id == 0)
+        ping(rconn);
     flow_note(flow, &progress);
 }
 

@@ -33,6 +33,8 @@ struct rpc_flow {
     uint64_t received_bytes;
     bool delivered;    /* a message has come since */
     uint64_t sign_ns;  /* the last sign that the client's link is full */
+    uint64_t ping_id;  /* 0, or the PING that the client has yet to answer, */
+    uint64_t ping_ns;  /* and when it was sent */
     uint64_t alive_ns; /* the server's host has been heard after that, by looks at a full link */
 };
 

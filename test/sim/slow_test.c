@@ -8,6 +8,7 @@
  * In two, the near mount runs a program that the far one has just closed. It must not get ETXTBSY.
  * In one, eight programs of a new mount begin to read at once. Nothing is sent twice.
  * In some, the far mount is cut off from the note's server, and reaches it through a relay.
+ * In some, a fast link becomes slow at once, and a *flood* of small writes fills it.
  * Virtual time; arguments: seeds. */
 #include <stdio.h>
 #include <stdlib.h>
@@ -21,7 +22,8 @@
 
 enum { PART = 8192, BIG = (1 << 20) + 4096 }; /* such a write is not kept back */
 enum { SLOW = 250, SLOWEST = 110 };           /* bytes a ms; then a piece outlasts a server's op */
-enum { READERS = 8 };
+enum { FASTER = 2500, READERS = 8 };
+enum { FLOOD_FILES = 15, FLOOD_BYTES = FLOOD_FILES * (256 << 10), WARM_FLOODS = 4 };
 #define LAG_NS    (600 * NS_PER_MS)
 #define MOMENT_NS (10 * NS_PER_MS)
 #define FULL_NS   NS_PER_S           /* by then the server has had signs */
@@ -34,6 +36,7 @@ static const struct scene {
     bool writes;
     enum fate fate;
     bool relayed;
+    uint32_t small_bytes; /* of each write of a flood; 0: there is none */
 } scenes[] = {
     {.bytes_per_ms = SLOW, .fate = LIVES},
     {.bytes_per_ms = SLOW, .writes = true, .fate = LIVES},
@@ -53,8 +56,15 @@ static const struct scene {
     {.bytes_per_ms = SLOW, .fate = STOPS, .relayed = true},
     {.bytes_per_ms = SLOW, .writes = true, .fate = DIES, .relayed = true},
     {.writes = true, .fate = HANGS, .relayed = true},
+    {.bytes_per_ms = SLOW, .writes = true, .fate = LIVES, .small_bytes = PART},
+    {.bytes_per_ms = FASTER, .writes = true, .fate = LIVES, .small_bytes = 8 * PART},
+    {.bytes_per_ms = SLOW, .writes = true, .fate = LIVES, .relayed = true, .small_bytes = PART},
+    {.bytes_per_ms = SLOW, .writes = true, .fate = DIES, .small_bytes = PART},
+    {.writes = true, .fate = STOPS, .small_bytes = PART},
+    {.writes = true, .fate = HANGS, .small_bytes = PART},
     {.bytes_per_ms = SLOW, .writes = true, .fate = STOPS},
     {.bytes_per_ms = SLOW, .writes = true, .fate = STOPS, .relayed = true},
+    {.bytes_per_ms = SLOW, .writes = true, .fate = STOPS, .small_bytes = PART},
 };
 
 struct run {
@@ -62,9 +72,11 @@ struct run {
     const struct scene *scene;
     struct client *far, *near;
     struct client_file *note, *big; /* the far mount's */
+    struct client_file *flooded[FLOOD_FILES];
     uint64_t note_ino, program_ino;
     uint32_t server;     /* the note's, from 0 */
     uint64_t big_offset; /* of an object on that server */
+    uint64_t flood_offsets[FLOOD_FILES];
     uint64_t seen_bytes;
     uint64_t waited_ns;
     bool looked;
@@ -84,6 +96,20 @@ static void write_some(struct run *run, struct client_file *file, uint64_t offse
     buf_put(buf);
 }
 
+static may_yield int flood_one(void *context, uint32_t index)
+{
+    struct run *run = context;
+    const uint32_t bytes = run->scene->small_bytes;
+    for (uint32_t i = 0; i < FLOOD_BYTES / FLOOD_FILES / bytes; i++)
+        write_some(run, run->flooded[index], run->flood_offsets[index] + 2 * i * bytes, bytes);
+    return client_fsync(run->flooded[index]);
+}
+
+static may_yield void flood(struct run *run)
+{
+    CHECK(gather_each(FLOOD_FILES, (struct gather_width){"flood", FLOOD_FILES}, flood_one, run));
+}
+
 /* The first object of the file that the note's server has. So its bytes share a connection with
  * the recall. */
 static uint64_t offset_at_server(const struct run *run, struct client_file *file)
@@ -94,6 +120,17 @@ static uint64_t offset_at_server(const struct run *run, struct client_file *file
     while (map_view_of_object(view, id, index)->primary != run->server + 1)
         index++;
     return (uint64_t)index * OBJECT_BYTES;
+}
+
+static may_yield void make_flooded(struct run *run)
+{
+    for (uint32_t i = 0; i < FLOOD_FILES && !run->failed; i++) {
+        const char name = (char)('a' + i);
+        const struct client_place place = {CFS_ROOT_INO, slice_of(&name, 1)};
+        CHECK(client_create(run->far, &root, &place, S_IFREG | 0644, true, &run->flooded[i]));
+        if (!run->failed)
+            run->flood_offsets[i] = offset_at_server(run, run->flooded[i]);
+    }
 }
 
 static void make_fiber(void *arg)
@@ -111,6 +148,8 @@ static void make_fiber(void *arg)
         run->big_offset = offset_at_server(run, run->big);
         write_some(run, run->big, run->big_offset, BIG);
     }
+    if (run->scene->small_bytes)
+        make_flooded(run);
     run->done = true;
 }
 
@@ -119,7 +158,9 @@ static void fill_fiber(void *arg)
     struct run *run = arg;
     do {
         struct client_data data = {0};
-        if (run->scene->writes)
+        if (run->scene->small_bytes)
+            flood(run);
+        else if (run->scene->writes)
             write_some(run, run->big, run->big_offset, BIG);
         else
             CHECK(client_read(run->big, run->big_offset, MIB, &data));
@@ -149,12 +190,15 @@ static void write_fiber(void *arg)
     struct run *run = arg;
     while (!behind_is_plenty(run->far))
         fiber_sleep(MOMENT_NS);
+    for (uint32_t i = 0; run->scene->small_bytes && i < WARM_FLOODS; i++)
+        flood(run);                                /* the throttle opens */
     write_some(run, run->big, run->big_offset, 1); /* both leases are new */
     write_some(run, run->note, 0, PART);
     CHECK(client_fsync(run->big));
     CHECK(client_fsync(run->note));
     if (run->scene->fate == HANGS)
         client_on_forget(run->far, hang, run);
+    set_link(run->cluster.sim, run->scene->bytes_per_ms, MOMENT_NS);
     fiber_spawn("fill", fill_fiber, run);
     fiber_sleep(MOMENT_NS);
     write_some(run, run->note, PART, PART);
@@ -217,7 +261,7 @@ static uint64_t left_to_send_ns(const struct scene *scene)
 {
     if (!scene->writes || scene->bytes_per_ms == 0)
         return 0;
-    return BIG / scene->bytes_per_ms * NS_PER_MS - FULL_NS;
+    return (scene->small_bytes ? FLOOD_BYTES : BIG) / scene->bytes_per_ms * NS_PER_MS - FULL_NS;
 }
 
 static void play(struct run *run)
@@ -236,7 +280,8 @@ static void play(struct run *run)
     sim_run_for(sim, 15 * NS_PER_S); /* the primary knows all open files by now */
     if (fate == CLOSES)
         RUN_ON(far, close_fiber);
-    set_link(sim, run->scene->bytes_per_ms, MOMENT_NS);
+    if (!run->scene->small_bytes)
+        set_link(sim, run->scene->bytes_per_ms, MOMENT_NS);
     RUN_ON(far, write_fiber);
     sim_run_for(sim, lives || (fate == STOPS && run->scene->bytes_per_ms == 0) ? 0 : FULL_NS);
     if (fate == CLOSES) {
@@ -257,7 +302,7 @@ static void play(struct run *run)
         return;
     }
     EXPECT(run->seen_bytes == 2 * PART);
-    EXPECT(run->waited_ns > 2 * FENCED_NS);
+    EXPECT(run->waited_ns > (run->scene->bytes_per_ms == FASTER ? META_LEASE_NS : 2 * FENCED_NS));
     EXPECT(cluster_run_until_set(sim, &run->filled, CLIENT_IO_TIMEOUT_NS));
     EXPECT(run->far->fenced_ns == 0);
 }
