@@ -9,7 +9,7 @@
  * A client is cut off from one server that all others reach, for longer than a session lasts. It
  * goes on within seconds, through another server, and then as quickly as ever; files that it has
  * open and that have no name stay. That also holds if one of the other servers is cut off from the
- * same one. Virtual time; arguments: seeds. */
+ * same one, and if the client is cut off from its relay, too. Virtual time; arguments: seeds. */
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -194,6 +194,23 @@ static void cut_relays(struct run *run)
     CHECK(longest_ns < GOES_ON_NS ? 0 : -ETIME);
 }
 
+/* One of the two other servers is the relay. The client loses each of them in turn. */
+static void cut_used_relays(struct run *run)
+{
+    uint64_t longest_ns = 0;
+    sim_partition(run->host, run->cluster.members[0].sim_node, true);
+    for (uint32_t i = 1; i < NODES && !run->failed; i++) {
+        touch_all(run, &run->longest_ns);
+        sim_partition(run->host, run->cluster.members[i].sim_node, true);
+        touch_all(run, &longest_ns);
+        sim_partition(run->host, run->cluster.members[i].sim_node, false);
+        fiber_sleep(HEALED_NS);
+    }
+    const uint64_t silence_ns = sim_net_config(run->cluster.sim)->silence_timeout_ns;
+    printf("%llu ms to find another relay\n", (unsigned long long)(longest_ns / NS_PER_MS));
+    CHECK(longest_ns < silence_ns + GOES_ON_NS ? 0 : -ETIME);
+}
+
 static void client_fiber(void *arg)
 {
     struct run *run = arg;
@@ -223,6 +240,7 @@ static void client_fiber(void *arg)
         touch_all(run, &run->later_ns);
     }
     cut_relays(run);
+    cut_used_relays(run);
     run->done = true;
 }
 
