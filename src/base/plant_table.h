@@ -322,6 +322,7 @@ X(CLIENT_OPEN_OVERTAKEN, "delegation", 1, "an open forgets what was written whil
 X(CLIENT_PLACE_ASKED, "delegation", 2, "who shares a write lease waits for its own recall")
 X(CLIENT_SHED_UNAWAITED, "pages", 1, "an open for writing hides a reader's pages from a recall")
 X(CLIENT_RECALL_OVERTAKES, "client-behind", 1, "one of two recalls of pages is answered first")
+X(CLIENT_INLINE_AWAITED, "client-kept", 1, "a recall waits for a small write that waits for it")
 X(CLIENT_HOLE_UNLATCHED, "sizes", 1, "others write into a hole that the kernel has yet to zero")
 X(CLIENT_MIXES_AT_ONCE, "client-behind", 1, "a drop waits for a page that waits for its recall")
 X(CLIENT_STILL_GRANTS, "client-held", 1, "a late answer brings back a lease that was given up")

@@ -91,6 +91,15 @@ uint32_t client_appender(struct client *client, uint64_t ino);
 /* client_flush_all, if another process continues the session. It gets the write leases of files
  * whose append may go on. */
 may_yield void client_flush_for_next(struct client *client);
+/* Hold the file that an earlier process wrote to for a request, until client_work_let (P5 in
+ * kept.c). Call it before the first yield of a client's life. */
+struct kept_work;
+struct kept_hold {
+    struct client_inode *inode; /* NULL: there is none */
+    bool uses_lease;
+};
+struct kept_hold client_work_hold(struct client *client, const struct kept_work *kept);
+void client_work_let(struct kept_hold hold);
 /* Latches, for a kernel that changes pages by itself after an answer. While a file has a latch,
  * no recall of its write lease is answered. The recall calls fn with the context of
  * client_on_forget, and the adapter then has to take the latch off in bounded time. Once fn is set,

@@ -193,9 +193,8 @@ struct client_inode {
     struct client_dirty *dirty;
     uint32_t dirty_count;
     uint32_t dirty_room;
-    bool lingers;       /* closed, and dirty */
-    uint32_t unsettled; /* requests of an earlier process that write here (kept.c) */
-    bool restored;      /* open since an earlier process: who knows what an adapter has of it? */
+    bool lingers;  /* closed, and dirty */
+    bool restored; /* open since an earlier process: who knows what an adapter has of it? */
     struct list unregistered; /* such files (V5 in delegated.c) */
     uint64_t lease_step;      /* the step that took its write lease, */
     bool unplaced;            /* whose answer says what attr.place is */

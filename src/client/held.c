@@ -48,8 +48,8 @@
  * H12. After the death of our process, servers may recall a lease that only it knew of, while a
  *     request that the kernel has sent it still locks pages. So until the adapter has dropped all
  *     pages, we ask whether the lease is still ours, which does not wait for that recall.
- * H21. A recall waits for a write that the last process had begun (P5 in kept.c). That write needs
- *     the lease. So until it has ended, writes ask as in H11, and do not wait for the recall.
+ * H21. A recall waits for a write to objects that the last process had begun (P5 in kept.c). That
+ *     needs the lease. So until it has ended, writes ask as in H11, and do not wait for the recall.
  * H30. The last process may have ended between two parts of an append (H29 in held_recall.c). It
  *     keeps that lease. The kept row of the file says so from before a part is taken, and no longer
  *     than the lease is ours alone. A recall then waits for the next part, unless a server says
@@ -233,6 +233,23 @@ void held_inherit(struct client_file *file, bool in_parts, uint32_t appender)
     held_set_part(file->inode, file);
 }
 
+void held_unsettle(struct client_inode *inode, bool uses)
+{
+    inode->held.unsettled++;
+    inode->held.heirs += uses;
+    inode->held.users += uses;
+}
+
+void held_settle(struct client_inode *inode, bool uses)
+{
+    struct client_held *held = &inode->held;
+    assert(held->unsettled > 0);
+    held->unsettled--;
+    held->heirs -= uses;
+    held->users -= uses;
+    waitq_wake_all(&held->wait);
+}
+
 static bool inherits_part(const struct client_inode *inode)
 {
     return inode->held.writer == CLIENT_READS_ONLY && held_awaits_part(inode);
@@ -241,7 +258,7 @@ static bool inherits_part(const struct client_inode *inode)
 /* H11, H21, H30 */
 static bool owes_write(const struct client_inode *inode)
 {
-    return inode->behind.fenced || inode->held.agains > 0 || inode->unsettled > 0 ||
+    return inode->behind.fenced || inode->held.agains > 0 || inode->held.heirs > 0 ||
            inherits_part(inode);
 }
 
@@ -304,7 +321,7 @@ int held_take_writer(struct client_inode *inode, bool alone)
 {
     struct client_held *held = &inode->held;
     const bool goes_on = held_awaits_part(inode) || drops_pages(inode);
-    const bool is_awaited = inode->unsettled > 0 || inherits_part(inode); /* H21, H30 */
+    const bool is_awaited = inode->held.heirs > 0 || inherits_part(inode); /* H21, H30 */
     if (!is_awaited && (!goes_on || !held_has_writer(inode, alone)))
         wait_for_recall(held);
     return ask_writer(inode, alone);

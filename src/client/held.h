@@ -39,6 +39,8 @@ struct client_held {
     uint32_t users;        /* reads and writes under way, */
     uint32_t asks;         /* and those that wait for the write lease; */
     uint32_t agains;       /* those of them that had it, and are users, too */
+    uint32_t unsettled;    /* requests of an earlier process that write here (P5 in kept.c), */
+    uint32_t heirs;        /* and those of them that are users */
     uint32_t renewals;     /* how often such a one got it again, ever */
     struct list writes;
     uint64_t write_count;
@@ -92,6 +94,9 @@ void held_use(struct client_inode *inode);
 void held_give(struct client_inode *inode);
 /* An earlier process had the file open. Nobody knows what it has held, but for in_parts (H30). */
 void held_inherit(struct client_file *file, bool in_parts, uint32_t appender);
+/* A write of an earlier process may still arrive, until held_settle. uses: a recall waits (H21). */
+void held_unsettle(struct client_inode *inode, bool uses);
+void held_settle(struct client_inode *inode, bool uses);
 /* From now on another part of an append by this file may follow. NULL: none may. */
 void held_set_part(struct client_inode *inode, const struct client_file *file);
 /* The file is open for reading and writing now: pages are good only under the write lease. */

@@ -35,7 +35,8 @@
  *     So is a write at the end of which nobody has asked whether it appends (client_write_alone).
  * P5. A write that an earlier process sent may still arrive. So the write lease of that file is not
  *     given back before its request was served again: by then each copy has arrived, or never will.
- *     Nor does anybody append before, because the end of the file may still move.
+ *     Nor does anybody append before, because the end of the file may still move. A write into the
+ *     inode holds up only appends: its server may have to recall our lease first.
  * P7. A loss that a request is to tell of is in its record before it is forgotten elsewhere.
  * P8. So is an OPEN before it is sent. Its file can be closed even if the request goes another way.
  *
@@ -189,29 +190,25 @@ static uint64_t written_ino(const struct kept_call *call)
     return grows || call->type == RPC_INLINE_WRITE ? call->req.meta.ino : 0;
 }
 
-struct client_inode *client_work_hold(struct client *client, const struct kept_work *kept)
+struct kept_hold client_work_hold(struct client *client, const struct kept_work *kept)
 {
-    for (uint32_t i = 0; i < kept->count; i++) {
-        uint64_t ino = written_ino(&kept->calls[i]);
-        if (ino == 0)
-            continue;
-        struct client_inode *inode = client_inode_take(client, ino);
-        inode->unsettled++;
-        held_use(inode);
-        return inode;
-    }
-    return NULL;
+    const struct kept_call *call = NULL;
+    for (uint32_t i = 0; i < kept->count && (!call || call->type == RPC_INLINE_WRITE); i++)
+        call = written_ino(&kept->calls[i]) ? &kept->calls[i] : call;
+    if (!call)
+        return (struct kept_hold){0};
+    const struct kept_hold hold = {client_inode_take(client, written_ino(call)),
+                                   call->type != RPC_INLINE_WRITE || PLANT(CLIENT_INLINE_AWAITED)};
+    held_unsettle(hold.inode, hold.uses_lease);
+    return hold;
 }
 
-void client_work_let(struct client_inode *inode)
+void client_work_let(struct kept_hold hold)
 {
-    if (!inode)
+    if (!hold.inode)
         return;
-    assert(inode->unsettled > 0);
-    inode->unsettled--;
-    waitq_wake_all(&inode->held.wait);
-    held_give(inode);
-    client_inode_put(inode);
+    held_settle(hold.inode, hold.uses_lease);
+    client_inode_put(hold.inode);
 }
 
 /* Nobody knows how far its writes have come, so they count as such without an answer. The primary
@@ -236,7 +233,7 @@ void kept_wait_turn(struct client_inode *inode)
         if (!(work->used & 1u << i) && written_ino(&work->kept->calls[i]) == inode->ino)
             return; /* others wait for us */
     }
-    while (inode->unsettled > 0)
+    while (inode->held.unsettled > 0)
         (void)waitq_wait(&inode->held.wait, 0);
 }
 

@@ -252,10 +252,6 @@ void client_work_end(struct client_work *work);
 bool client_work_has_sent(enum rpc_type type, uint64_t ino);
 /* Call it for all requests that an earlier process has left, before any is begun. */
 void client_work_reserve(struct client *client, struct kept_work *kept);
-/* The file that an earlier process wrote to for this request; NULL: none. Its write lease is not
- * given back until client_work_let. Call it before the first yield of a client's life. */
-struct client_inode *client_work_hold(struct client *client, const struct kept_work *kept);
-void client_work_let(struct client_inode *inode); /* NULL is fine */
 /* The request has failed, and an earlier process may not have tidied up after its writes. */
 void client_work_failed(struct client *client, const struct kept_work *kept);
 void kept_work_clear(struct kept_work *kept);

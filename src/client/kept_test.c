@@ -234,18 +234,26 @@ static void begun_write_body(void)
     struct client_file *restored = written_and_restored(&opened);
     client_pages_dropped(restored->client, restored->inode->ino);
     static struct kept_work work = {.count = 1, .calls = {{.state = KEPT_SENT}}};
-    work.calls[0].type = RPC_INLINE_WRITE;
-    work.calls[0].req.meta.ino = restored->inode->ino;
-    struct client_inode *inode = client_work_hold(restored->client, &work);
+    work.calls[0].type = RPC_GROW;
+    work.calls[0].req.meta =
+        (struct wire_meta_req){.ino = restored->inode->ino, .flags = META_WRITTEN};
+    struct kept_hold hold = client_work_hold(restored->client, &work);
+    struct client_inode *inode = hold.inode;
     recalled = 1;
     fiber_spawn("recall", recall_fiber, inode);
     fiber_sleep(NS_PER_MS);
     CHECK(held_take_writer(inode, true) == 0 && (fake.writer_flags & META_WRITER_STILL));
     CHECK(recalled == 1);
     held_give(inode);
-    client_work_let(inode);
+    client_work_let(hold);
     fiber_sleep(10 * NS_PER_MS);
     CHECK(recalled == 0);
+
+    work.calls[0].type = RPC_INLINE_WRITE; /* its server may wait for the recall */
+    hold = client_work_hold(restored->client, &work);
+    recall_fiber(inode);
+    CHECK(recalled == 0);
+    client_work_let(hold);
 }
 
 static void ignore_latch(void *context, uint64_t ino)

@@ -191,7 +191,7 @@ struct fuse_request {
     struct client_patience patience;
     struct share_touches *touches; /* while its handler runs */
     bool again;                    /* an earlier daemon has read it, */
-    struct client_inode *written;  /* and has written to this file; or NULL */
+    struct kept_hold written;      /* and may have written to a file */
 };
 
 /* ---- reading (fuse.c) ------------------------------------------------------------------------ */
