@@ -367,6 +367,7 @@ X(FUSE_TAIL_UNMENDED, "sizes", 4, "a page that a write has zeroed by an old size
 X(FUSE_ADDED_UNTOLD, "sizes", 4, "the kernel zeroes what a call adds, without a lease")
 X(FUSE_LATE_GROWTH_UNSPARED, "sizes", 1, "a writeback zeroes what others wrote during a truncation")
 X(FUSE_APPEND_MISCOUNTED, "front-fuse-notify", 1, "the kernel counts an append from an old end")
+X(FUSE_SETTER_OVERTAKEN, "front-fuse-notify", 1, "the answer to a chmod undoes a later size")
 X(FUSE_CUT_UNGUARDED, "sizes", 2, "who learns of a cut zeroes what a writer has copied")
 X(FUSE_STORE_OVERTAKES, "front-fuse-seek", 1, "a late store of a size undoes a cut")
 X(FUSE_GROWTH_UNSHOWN, "front-fuse-notify", 1, "an answer shows a growth that the kernel lacks")

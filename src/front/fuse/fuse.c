@@ -533,6 +533,7 @@ void fuse_front_init(struct fuse_front *front, struct client *client,
     list_init(&front->page_drops);
     list_init(&front->drops);
     list_init(&front->edits);
+    list_init(&front->setters);
     list_init(&front->stores);
     list_init(&front->probes);
     list_init(&front->visits);

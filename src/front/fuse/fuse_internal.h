@@ -124,6 +124,7 @@ struct fuse_front {
     struct fuse_opener openers[FUSE_AGAIN_COUNT]; /* by thread (again.c) */
     uint64_t slow_ns;              /* when the last slow request was answered (again.c) */
     struct list edits;             /* changes of bytes on their way to servers */
+    struct list setters;           /* calls whose answer will set a size (tail.c) */
     struct list page_drops;        /* that may wait for a parked READ (notify.c) */
     struct list drops;             /* of pages (notify.c), */
     struct waitq dropped;          /* and one has ended */

@@ -295,6 +295,48 @@ static void answer_comes_too_late(void)
     CHECK(test.front.options.keep->memory->spares.top == 0);
 }
 
+static void chmod_fiber(void *arg)
+{
+    const struct fuse_setattr_in in = {.valid = FATTR_MODE, .mode = 0600};
+    lock();
+    kernel_send_as(FUSE_SETATTR, test.ino, OTHERS, slice_of(&in, sizeof in));
+    test.size = fuse_kernel_size(&test.front, test.ino); /* that of the answer */
+    unlock();
+}
+
+static enum fuse_lock_state has_no_lock(const struct fuse_request *request, bool by_file)
+{
+    return FUSE_HAS_NO_LOCK;
+}
+
+/* T7. The file grows while a chmod tells the kernel a size. Nobody writes here. */
+static void setters_body(void)
+{
+    begin();
+    test.device.has_lock = has_no_lock;
+    kernel_create(0);
+    kernel_reopen(O_RDONLY);
+    other_mount_resizes(100);
+    test.store_ns = 800 * NS_PER_MS;
+    fiber_spawn("chmod", chmod_fiber, NULL);
+    fiber_sleep(test.store_ns / 2);
+    fake.inodes[test.ino].size = 200;
+    fake.inodes[test.ino].change += 2;
+    struct client_file *file;
+    CHECK(client_open(test.front.client, &fake_cred, test.ino, &file) ==
+          0); /* so the client knows */
+    CHECK(kernel_ask_in_vain(FUSE_GETATTR_FH) == 200 && !test.locked);
+
+    const struct {
+        struct fuse_link_in in;
+        char name[8];
+    } link = {{test.ino}, "link"};
+    CHECK(!fuse_tail_has_writers(&test.front, test.ino));
+    kernel_send_as(FUSE_LINK, CFS_ROOT_INO, OTHERS, slice_of(&link, sizeof link));
+    CHECK(test.others_error == 0);
+    CHECK(fuse_tail_has_writers(&test.front, test.ino));
+}
+
 static void tails_body(void)
 {
     begin();
@@ -313,6 +355,7 @@ static void tails_body(void)
 static void tails(void **state)
 {
     fake_play(22, tails_body);
+    fake_play(22, setters_body);
 }
 
 /* ---- growth that is under way (G5 and G6 in sizes.c) ----------------------------------------- */

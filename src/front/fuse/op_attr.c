@@ -382,6 +382,7 @@ int fuse_op_setattr(struct fuse_request *request)
 {
     struct fuse_setattr_in in;
     struct client_setattr set;
+    struct fuse_setter setter;
     struct fuse_drop drop;
     struct wire_attr attr;
     int result = fuse_take(request, &in, sizeof in);
@@ -400,6 +401,7 @@ int fuse_op_setattr(struct fuse_request *request)
         client_stores_alone(request->front->client, request->head.nodeid))
         fuse_forget_pages(request, request->head.nodeid, 0, 0);
     list_init(&drop.link);
+    fuse_setter_begins(request->front, &setter, request->head.nodeid);
     result = in.valid & FATTR_SIZE ? fuse_tail_before_cut(request, &drop) : 0;
     fuse_forget_attr(request, request->head.nodeid); /* other mounts may see the new ones first */
     if (result == 0)
@@ -410,6 +412,7 @@ int fuse_op_setattr(struct fuse_request *request)
     const uint64_t mark = fuse_tail_mark(request->front);
     if (result == 0 && !request->replied) /* W2 in patience.c */
         result = reply_set(request, in.valid & FATTR_SIZE, set.valid, &attr, &drop);
+    fuse_setter_ends(&setter);
     return list_empty(&drop.link) ? result : drop_after_answer(request, result, &drop, mark);
 }
 

@@ -314,27 +314,37 @@ int fuse_op_rename2(struct fuse_request *request)
     return in.flags & ~known ? -EINVAL : rename_to(request, in.newdir, ours);
 }
 
+static may_yield int make_link(struct fuse_request *request, uint64_t ino,
+                               const struct client_place *place)
+{
+    struct wire_attr attr;
+    const int result = client_link(request->front->client, &request->cred, ino, place, &attr);
+    if (result < 0)
+        return result;
+    fuse_use_once(&attr);
+    fuse_name_changed(request, request->node, place);
+    if (!request->replied && fuse_tail_withholds(request->front, &attr)) /* T10 in tail.c */
+        fuse_tail_secure(request, &attr, 0);
+    if (!request->replied)
+        fuse_note_size(request->front, &attr);
+    return fuse_reply_entry(request, place->name, &attr);
+}
+
 int fuse_op_link(struct fuse_request *request)
 {
     struct fuse_link_in in;
     struct client_place place;
-    struct wire_attr attr;
+    struct fuse_setter setter;
     int result = fuse_take(request, &in, sizeof in);
     if (result == 0)
         result = take_place(request, &place);
-    if (result == 0)
-        fuse_latch_passed(request, in.oldnodeid);
-    if (result == 0 && !fuse_owner_may_link(request, in.oldnodeid))
-        result = -EPERM;
-    if (result == 0)
-        result = client_link(request->front->client, &request->cred, in.oldnodeid, &place, &attr);
     if (result < 0)
         return result;
-    fuse_use_once(&attr);
-    fuse_name_changed(request, request->node, &place);
-    if (!request->replied && fuse_tail_withholds(request->front, &attr)) { /* T10 in tail.c */
-        fuse_tail_secure(request, &attr, 0);
-        fuse_note_size(request->front, &attr);
-    }
-    return fuse_reply_entry(request, place.name, &attr);
+    fuse_latch_passed(request, in.oldnodeid);
+    if (!fuse_owner_may_link(request, in.oldnodeid))
+        return -EPERM;
+    fuse_setter_begins(request->front, &setter, in.oldnodeid);
+    result = make_link(request, in.oldnodeid, &place);
+    fuse_setter_ends(&setter);
+    return result;
 }

@@ -35,8 +35,9 @@
  * T6. A thread that learns a smaller size zeroes the rest of the last page, without the lock. A
  *     writer may just have copied bytes there, and would send zeroes. So a visit brings such a size
  *     while the lock is taken. No other answer leaves until that visit has ended.
- * T7. A call that sets attributes also sets the kernel's size, at any time after our answer. That
- *     would undo a later size. So it counts as a writer until the size has changed.
+ * T7. A call that sets attributes or makes a link also sets the kernel's size, at any time after
+ *     our answer. That would undo a later size. So it counts as a writer from its request until the
+ *     size has changed.
  * T8. A writeback zeroes the last page behind the kernel's size, too. So T2 also holds for direct
  *     writes beside a mapping. A truncation cannot drop that page, so an FSYNC does.
  * T9. The kernel also writes back without an FSYNC, and unseen during a truncation. So if that
@@ -73,9 +74,26 @@
 
 /* ---- questions for the size ------------------------------------------------------------------ */
 
+void fuse_setter_begins(struct fuse_front *front, struct fuse_setter *setter, uint64_t ino)
+{
+    setter->ino = PLANT(FUSE_SETTER_OVERTAKEN) ? 0 : ino;
+    list_push_back(&front->setters, &setter->link);
+}
+
+/* T7 */
+static bool may_be_set(struct fuse_front *front, uint64_t ino)
+{
+    const struct fuse_setter *setter;
+    list_for_each (setter, &front->setters, link) {
+        if (setter->ino == ino)
+            return true;
+    }
+    return fuse_size_is_set(front, ino);
+}
+
 bool fuse_tail_has_writers(struct fuse_front *front, uint64_t ino)
 {
-    return client_is_mixed(front->client, ino) || fuse_size_is_set(front, ino); /* T7 */
+    return client_is_mixed(front->client, ino) || may_be_set(front, ino);
 }
 
 bool fuse_tail_at_risk(struct fuse_front *front, uint64_t ino)

@@ -27,6 +27,18 @@ struct fuse_spares {
     } rows[FUSE_SPARES];
 };
 
+/* T7. A call that has the inode's lock, and whose answer sets the kernel's size. It lies in its
+ * handler's memory, from before the client is called until fuse_note_size. */
+struct fuse_setter {
+    struct list link; /* in front->setters */
+    uint64_t ino;
+};
+void fuse_setter_begins(struct fuse_front *front, struct fuse_setter *setter, uint64_t ino);
+static inline void fuse_setter_ends(struct fuse_setter *setter)
+{
+    list_remove(&setter->link);
+}
+
 /* Do programs write the file through pages, or may a call still set its size (T7)? */
 bool fuse_tail_has_writers(struct fuse_front *front, uint64_t ino);
 /* Is that so, and may the kernel's size lack bytes of others? */
