@@ -91,6 +91,8 @@ uint32_t client_appender(struct client *client, uint64_t ino);
 /* client_flush_all, if another process continues the session. It gets the write leases of files
  * whose append may go on. */
 may_yield void client_flush_for_next(struct client *client);
+/* May the adapter have pages of the inode from an earlier process? */
+bool client_has_old_pages(struct client *client, uint64_t ino);
 /* Hold the file that an earlier process wrote to for a request, until client_work_let (P5 in
  * kept.c). Call it before the first yield of a client's life. */
 struct kept_work;

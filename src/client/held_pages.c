@@ -74,6 +74,12 @@ bool held_has_pages(const struct client_inode *inode, bool writer)
     return held->writer == CLIENT_WRITES_ALONE && (held_stores_unseen(inode) || unheld);
 }
 
+bool client_has_old_pages(struct client *client, uint64_t ino)
+{
+    const struct client_inode *inode = client_inode_find(client, ino);
+    return inode && inode->restored;
+}
+
 /* ---- writes under way (H10) ------------------------------------------------------------------ */
 
 void held_write_begins(struct client_inode *inode, struct held_write *write, uint64_t offset,

@@ -337,6 +337,24 @@ static void setters_body(void)
     CHECK(fuse_tail_has_writers(&test.front, test.ino));
 }
 
+/* T11, for a file without a row. */
+static void writeback_body(void)
+{
+    struct wire_attr attr;
+    begin();
+    kernel_create(0);
+    (void)grown_by(200);
+    other_mount_resizes(100);
+    CHECK(client_getattr(test.front.client, &fake_cred, test.ino, &attr) == 0);
+    displace();
+    const struct {
+        struct fuse_write_in in;
+        char bytes[200];
+    } back = {{.fh = test.fh, .size = 200, .write_flags = FUSE_WRITE_CACHE}, "stored"};
+    kernel_send(FUSE_WRITE, test.ino, &back, sizeof back);
+    CHECK(client_getattr(test.front.client, &fake_cred, test.ino, &attr) == 0 && attr.size == 100);
+}
+
 static void tails_body(void)
 {
     begin();
@@ -356,6 +374,7 @@ static void tails(void **state)
 {
     fake_play(22, tails_body);
     fake_play(22, setters_body);
+    fake_play(22, writeback_body);
 }
 
 /* ---- growth that is under way (G5 and G6 in sizes.c) ----------------------------------------- */
@@ -550,10 +569,37 @@ static void parks_late_body(void)
     park_reads(10 * NS_PER_MS);
 }
 
+static void write_into_last_page(void *arg)
+{
+    test.locked_pages = 1u << 3;
+    kernel_write(3 * PAGE);
+    test.locked_pages = 0;
+}
+
+/* O7 in through.c */
+static void parked_write_body(void)
+{
+    struct client_opened opened;
+    begin();
+    kernel_create(0);
+    other_mount_resizes(PAGES * PAGE);
+    client_file_opened(fuse_handle_find(&test.front.handles, test.fh), &opened);
+    (void)client_file_restore(test.front.client, &opened); /* as in the next daemon */
+    fake.faults[RPC_GROW] = (struct fake_fault){.count = UINT32_MAX, .error = -ERR_BUSY};
+    test.pages = (1u << PAGES) - 1;
+    fiber_spawn("write", write_into_last_page, NULL);
+    recall();
+    CHECK(test.pages == 1u << 3 && test.locked_pages == test.pages);
+    fake.faults[RPC_GROW].count = 0;
+    fiber_sleep(2 * NS_PER_S);
+    CHECK(test.locked_pages == 0 && test.others_error == 0);
+}
+
 static void drops_go_around_parked_reads(void **state)
 {
     fake_play(23, parked_body);
     fake_play(23, parks_late_body);
+    fake_play(23, parked_write_body);
 }
 
 static void reopens(void **state)

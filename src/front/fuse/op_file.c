@@ -28,20 +28,32 @@ BEGINS_WITH_HANDLE(struct fuse_fallocate_in);
 BEGINS_WITH_HANDLE(struct fuse_lseek_in);
 static_assert(offsetof(struct fuse_copy_file_range_in, fh_in) == 0, "the handle comes first");
 
-static may_yield int find_file(const struct fuse_request *request, uint64_t fh, uint64_t ino,
-                               struct client_file **ret_file)
+static bool closes(const struct fuse_request *request)
+{
+    return request->head.opcode == FUSE_FLUSH || request->head.opcode == FUSE_RELEASE;
+}
+
+/* The file may not be ready for the client's verbs yet. */
+static int file_of(const struct fuse_request *request, uint64_t fh, uint64_t ino,
+                   struct client_file **ret_file)
 {
     struct client_file *file = fuse_handle_find(&request->front->handles, fh);
     if (!file || client_file_ino(file) != ino)
         return -EBADF;
-    bool closes = request->head.opcode == FUSE_FLUSH || request->head.opcode == FUSE_RELEASE;
-    if (!closes && client_lock_lost(file))
+    if (!closes(request) && client_lock_lost(file))
         return -EIO;
     *ret_file = file;
-    if (request->head.opcode == FUSE_FLUSH) /* it needs no server, unless it gives locks back */
-        return 0;
-    const int result = client_file_ready(file);
-    return closes ? 0 : result; /* the kernel does not ask again */
+    return 0;
+}
+
+static may_yield int find_file(const struct fuse_request *request, uint64_t fh, uint64_t ino,
+                               struct client_file **ret_file)
+{
+    int result = file_of(request, fh, ino, ret_file);
+    if (result < 0 || request->head.opcode == FUSE_FLUSH) /* it needs no server, but for locks */
+        return result;
+    result = client_file_ready(*ret_file);
+    return closes(request) ? 0 : result; /* the kernel does not ask again */
 }
 
 static may_yield int take_file(struct fuse_request *request, void *in, uint32_t bytes,
@@ -123,6 +135,20 @@ static may_yield int read_fresh(struct client_file *file, const struct fuse_read
     return result;
 }
 
+/* All that a READ may have to ask servers for, before it can have bytes. It is parked meanwhile. */
+static may_yield int take_pages(struct fuse_request *request, const struct fuse_read_in *in,
+                                struct client_file **ret_file, struct client_inode **ret_pages)
+{
+    const int result = find_file(request, in->fh, request->head.nodeid, ret_file);
+    if (result < 0)
+        return result;
+    client_pages_renewed(*ret_file);
+    client_file_quiet(*ret_file, in->flags & O_NOATIME); /* F_SETFL may have changed it */
+    if (!(in->read_flags & FUSE_READ_LOCKOWNER))         /* only a direct read names one */
+        client_pages_read(*ret_file);
+    return client_pages_take(*ret_file, in->offset, in->size, ret_pages);
+}
+
 int fuse_op_read(struct fuse_request *request)
 {
     struct fuse_read_in in;
@@ -131,20 +157,16 @@ int fuse_op_read(struct fuse_request *request)
     struct client_data data;
     struct fuse_passage passage;
     struct fuse_short ending = {0};
-    int result = take_file(request, &in, sizeof in, &file);
+    int result = fuse_take(request, &in, sizeof in);
     if (result < 0)
         return result;
     if (in.size > FUSE_IO_MAX)
         return -EINVAL;
-    client_pages_renewed(file);
-    client_file_quiet(file, in.flags & O_NOATIME); /* F_SETFL may have changed it */
-    if (!(in.read_flags & FUSE_READ_LOCKOWNER))    /* only a direct read names one */
-        client_pages_read(file);
     fuse_passage_begin(request, &passage, FUSE_PASS_READ, in.offset,
                        (struct slice){.bytes = in.size});
     if (!(in.read_flags & FUSE_READ_LOCKOWNER))
         fuse_read_parks(request->front, &passage);
-    result = client_pages_take(file, in.offset, in.size, &pages);
+    result = take_pages(request, &in, &file, &pages);
     passage.parked = false;
     if (result < 0) {
         fuse_passage_end(request->front, &passage);
@@ -324,7 +346,7 @@ static void note_written(struct fuse_request *request, const struct client_file 
 
 static may_yield int serve_write(struct fuse_request *request, struct client_file *file,
                                  struct fuse_write_in in, const uint8_t *bytes,
-                                 struct fuse_passage *passage)
+                                 struct fuse_passage *passage, struct fuse_passage *last_page)
 {
     int result = 0;
     if (in.write_flags & FUSE_WRITE_KILL_SUIDGID)
@@ -341,6 +363,7 @@ static may_yield int serve_write(struct fuse_request *request, struct client_fil
     struct fuse_drop drop;
     list_init(&drop.link);
     result = write_data(request, file, &in, data, &drop);
+    fuse_passage_end(request->front, last_page);
     const bool written = result >= 0, misplaced = written && is_misplaced(file, &in);
     if (written)
         result = follow_write(request, file, &in);
@@ -372,27 +395,38 @@ static may_yield int serve_write(struct fuse_request *request, struct client_fil
     return result;
 }
 
+/* Its passage begins before any wait. An earlier daemon may have taken the bytes, and a writeback
+ * with old ones would undo that. */
 int fuse_op_write(struct fuse_request *request)
 {
     struct fuse_write_in in;
     struct client_file *file;
-    struct fuse_passage passage;
-    int result = take_file(request, &in, sizeof in, &file);
+    struct fuse_passage passage, last_page;
+    int result = fuse_take(request, &in, sizeof in);
+    if (result == 0)
+        result = file_of(request, in.fh, request->head.nodeid, &file);
     if (result < 0)
         return result;
     const uint8_t *bytes = reader_take(&request->args, in.size);
     if (!bytes || in.size > FUSE_IO_MAX)
         return -EPROTO;
-    if (!(in.write_flags & FUSE_WRITE_CACHE))
+    const enum fuse_passage_kind kind = in.write_flags & FUSE_WRITE_CACHE ? FUSE_PASS_WRITEBACK
+                                        : is_direct(file, &in)            ? FUSE_PASS_DIRECT
+                                                                          : FUSE_PASS_WRITE;
+    if (kind != FUSE_PASS_WRITEBACK)
         fuse_latch_passed(request, request->head.nodeid);
     list_init(&passage.link);
-    if (!is_direct(file, &in) || !(in.flags & O_APPEND)) /* pages may come while it waits */
-        fuse_passage_begin(request, &passage,
-                           in.write_flags & FUSE_WRITE_CACHE ? FUSE_PASS_WRITEBACK
-                           : is_direct(file, &in)            ? FUSE_PASS_DIRECT
-                                                             : FUSE_PASS_WRITE,
-                           in.offset, slice_of(bytes, in.size));
-    result = serve_write(request, file, in, bytes, &passage);
+    list_init(&last_page.link);
+    if (kind != FUSE_PASS_DIRECT || !(in.flags & O_APPEND)) /* pages may come while it waits */
+        fuse_passage_begin(request, &passage, kind, in.offset, slice_of(bytes, in.size));
+    if (kind == FUSE_PASS_WRITE)
+        fuse_write_parks(request, &passage, &last_page);
+    if (kind == FUSE_PASS_DIRECT)
+        fuse_tail_before_direct(request);
+    result = find_file(request, in.fh, request->head.nodeid, &file);
+    if (result == 0)
+        result = serve_write(request, file, in, bytes, &passage, &last_page);
+    fuse_passage_end(request->front, &last_page);
     fuse_passage_end(request->front, &passage);
     return result;
 }
@@ -453,16 +487,25 @@ static may_yield void secure_tail(struct fuse_request *request, const struct cli
     fuse_tail_secure(request, &attr, zeroed_to);
 }
 
+static bool is_hole(const struct fuse_fallocate_in *in)
+{
+    return in->mode & (FALLOC_FL_PUNCH_HOLE | FALLOC_FL_ZERO_RANGE);
+}
+
+static uint64_t end_of(const struct fuse_fallocate_in *in)
+{
+    return in->offset + MIN(in->length, META_FILE_SIZE_MAX);
+}
+
 /* The kernel zeroes a hole in its pages after our answer (T4 in tail.c). */
 static may_yield int make_hole(struct fuse_request *request, struct client_file *file,
                                const struct fuse_fallocate_in *in)
 {
     struct client_inode *pages = NULL;
     struct fuse_passage hole;
-    const uint64_t end = in->offset + MIN(in->length, META_FILE_SIZE_MAX);
     int result = client_file_is_mixed(file) ? client_pages_take(file, 0, 0, &pages) : 0;
     client_pages_give(pages); /* the write lease is ours alone now */
-    fuse_hole_begin(request, &hole, in->offset, end);
+    fuse_hole_begin(request, &hole, in->offset, end_of(in));
     if (result == 0)
         result = client_fallocate(file, in->mode, in->offset, in->length);
     if (result == 0 && !request->replied)
@@ -473,21 +516,34 @@ static may_yield int make_hole(struct fuse_request *request, struct client_file 
     return result;
 }
 
-int fuse_op_fallocate(struct fuse_request *request)
+static may_yield int allocate(struct fuse_request *request, const struct fuse_fallocate_in *in,
+                              struct client_file **ret_file)
 {
-    struct fuse_fallocate_in in;
     struct fuse_edit edit;
-    struct client_file *file;
-    int result = take_file(request, &in, sizeof in, &file);
+    int result = find_file(request, in->fh, request->head.nodeid, ret_file);
     if (result < 0)
         return result;
     fuse_latch_passed(request, request->head.nodeid);
     fuse_edit_begins(request, &edit, request->head.nodeid);
-    if (in.mode & (FALLOC_FL_PUNCH_HOLE | FALLOC_FL_ZERO_RANGE))
-        result = make_hole(request, file, &in);
-    else
-        result = client_fallocate(file, in.mode, in.offset, in.length);
+    result = is_hole(in) ? make_hole(request, *ret_file, in)
+                         : client_fallocate(*ret_file, in->mode, in->offset, in->length);
     fuse_edit_ends(&edit);
+    return result;
+}
+
+int fuse_op_fallocate(struct fuse_request *request)
+{
+    struct fuse_fallocate_in in;
+    struct fuse_passage made;
+    struct client_file *file = NULL;
+    int result = fuse_take(request, &in, sizeof in);
+    if (result < 0)
+        return result;
+    list_init(&made.link);
+    if (request->again && is_hole(&in) && !PLANT(FUSE_HOLE_FORGOTTEN))
+        fuse_hole_resume(request, &made, in.offset, end_of(&in));
+    result = allocate(request, &in, &file);
+    fuse_passage_end(request->front, &made);
     if (request->replied) /* W2 in patience.c */
         return result;
     if (result == 0)

@@ -249,13 +249,32 @@ static void opening_body(void)
     CHECK(kernel_ask_in_vain(0) == 8000 && !client_is_mixed(test.front.client, test.ino));
 }
 
+/* T8 in tail.c. The next daemon has no row, and the write makes the file longer. */
+static void direct_write_body(void)
+{
+    const struct fuse_open_in open = {.flags = O_RDWR | O_DIRECT};
+    seeks_begin(O_RDWR);
+    CHECK(kernel_ask_in_vain(FUSE_GETATTR_FH) == 8000);
+    test.front.direct_maps = true;
+    kernel_send(FUSE_OPEN, test.ino, &open, sizeof open);
+    displace();
+    const struct {
+        struct fuse_write_in in;
+        char bytes[8];
+    } call = {{.fh = test.fh, .offset = 8000, .size = 8}, "written"};
+    const struct fuse_read_in read = {.fh = test.fh, .offset = PAGE, .size = PAGE};
+    kernel_send(FUSE_WRITE, test.ino, &call, sizeof call);
+    kernel_send(FUSE_READ, test.ino, &read, sizeof read);
+    CHECK(test.size == 8008); /* else a writeback would zero the bytes that the READ has brought */
+}
+
 static void seeks(void **state)
 {
-    void (*const bodies[])(void) = {no_row_body,         old_answer_body,      growth_body,
-                                    late_store_body,     late_writeback_body,  rights_body,
-                                    opening_body,        appends_body,         slow_visit_body,
-                                    no_visit_body,       cut_before_open_body, reader_body,
-                                    shut_out_reader_body};
+    void (*const bodies[])(void) = {no_row_body,          old_answer_body,      growth_body,
+                                    late_store_body,      late_writeback_body,  rights_body,
+                                    opening_body,         appends_body,         slow_visit_body,
+                                    no_visit_body,        cut_before_open_body, reader_body,
+                                    shut_out_reader_body, direct_write_body};
     for (uint32_t i = 0; i < ARRAY_COUNT(bodies); i++)
         fake_play(23, bodies[i]);
 }

@@ -170,7 +170,7 @@ int fuse_learn_size(struct fuse_request *request)
             return -EIO;
     }
     const bool cut = client_has_shrunk(front->client, ino);
-    if (result == 0)
+    if (result == 0 && !fuse_has_size(front, ino)) /* a question may have come meanwhile */
         size_set(front, (struct fuse_size){.ino = ino, .size = size, .cut = cut});
     return 0;
 }

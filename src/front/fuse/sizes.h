@@ -46,7 +46,7 @@ uint64_t fuse_kernel_size(struct fuse_front *front, uint64_t ino);
 uint64_t fuse_sure_size(struct fuse_front *front, uint64_t ino);
 /* Has the file a row? */
 bool fuse_has_size(struct fuse_front *front, uint64_t ino);
-/* For a truncation, which keeps the kernel's size as it is: a visit makes the row, if one is
+/* For a call that has the inode's lock, and no page's: a visit makes the row, if one is
  * possible. -EIO: it does not come. */
 may_yield must_check int fuse_learn_size(struct fuse_request *request);
 /* Was the last size that of fuse_note_size? The thread that has asked may still set it. */

@@ -50,11 +50,11 @@
  * T11. A writeback makes no file longer. The kernel's size may be from before a cut.
  *
  * Crash. Spared bytes are noted in the kept memory. The next daemon has no rows of sizes, so a
- * visit looks at the kernel's size before a truncation.
+ * visit looks at the kernel's size before a truncation, and before a direct write (T8).
  *
  * Limits. After T5, or if no visit is possible, a writer that stands still may zero true bytes.
- * T6 needs a visit, and so does T9 for a file without a row. During T9, mappings, splice(2) and
- * reads that are under way may show zeroes behind the old size, and the one more byte. After a
+ * T6 needs a visit, and so do T8 and T9 for a file without a row. During T9, mappings, splice(2)
+ * and reads that are under way may show zeroes behind the old size, and the one more byte. After a
  * truncation that fails, T9 outlasts the call.
  *
  * Not here. How the kernel is told a size (sizes.c). */
@@ -186,6 +186,15 @@ void fuse_tail_unguard(struct fuse_request *request, const struct fuse_guard *gu
 }
 
 /* ---- writes ---------------------------------------------------------------------------------- */
+
+/* Without a visit, the write goes on as one that does not make the file longer. */
+void fuse_tail_before_direct(struct fuse_request *request)
+{
+    const uint64_t ino = request->head.nodeid;
+    if (client_is_mixed(request->front->client, ino) && !fuse_has_size(request->front, ino) &&
+        !PLANT(FUSE_DIRECT_UNSIZED))
+        (void)!fuse_learn_size(request);
+}
 
 uint64_t fuse_tail_zeroed(struct fuse_front *front, uint64_t ino)
 {
@@ -330,8 +339,7 @@ static uint32_t bytes_in_file(struct fuse_front *front, const struct client_file
 {
     struct wire_attr attr;
     client_file_attr(file, &attr);
-    if (offset + bytes <= attr.size || !fuse_has_size(front, attr.ino) ||
-        !fuse_is_cut(front, &attr))
+    if (offset + bytes <= attr.size || !fuse_is_cut(front, &attr))
         return bytes;
     return (uint32_t)(MAX(attr.size, offset) - offset);
 }

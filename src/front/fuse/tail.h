@@ -62,6 +62,8 @@ may_yield must_check int fuse_tail_guard(struct fuse_request *request, bool by_f
                                          bool new_rights, struct fuse_guard *ret_guard);
 may_yield void fuse_tail_unguard(struct fuse_request *request, const struct fuse_guard *guard);
 
+/* T8. Before a write that goes around the pages. */
+may_yield void fuse_tail_before_direct(struct fuse_request *request);
 /* When a program's write through pages comes. Returns from where on the kernel may have zeroed true
  * bytes; UINT64_MAX: nowhere. */
 uint64_t fuse_tail_zeroed(struct fuse_front *front, uint64_t ino);

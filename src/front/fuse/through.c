@@ -27,8 +27,11 @@
  *     of the same file. So its own READs count only then, and only after a drop of ours.
  * O6. Linux zeroes a new hole in its pages only after our answer, and programs may store beside
  *     it. So writebacks wait while the hole is made, and get its zeroes until its pages are gone.
+ * O7. The next daemon drops pages at each recall, until it has dropped all. A write may wait for
+ *     that recall with its last page locked (O4). That page has no bytes, so drops go around it.
  *
  * Crash. The next daemon knows no READs, so it takes the first WRITE of each file for overtaken.
+ * It takes a hole that it serves again for made, from its first moment on.
  *
  * Limits. A reader has its page locked until it runs again. If it stands still for WAKE_NS, its
  * page is taken for the writer's (O4), and has old bytes for a moment after the write. A store of a
@@ -187,15 +190,28 @@ void fuse_passage_begin(struct fuse_request *request, struct fuse_passage *passa
         await_passages(&front->through, FUSE_PASS_WRITEBACK, &passage->span); /* O1 */
 }
 
+static void passage_add(struct fuse_request *request, struct fuse_passage *passage,
+                        enum fuse_passage_kind kind, uint64_t from, uint64_t to)
+{
+    struct fuse_through *through = &request->front->through;
+    *passage = (struct fuse_passage){.kind = kind,
+                                     .request = request,
+                                     .number = ++through->passage_count,
+                                     .span = {request->head.nodeid, from, to, request->head.pid}};
+    list_push_back(&through->passages, &passage->link);
+}
+
 void fuse_hole_begin(struct fuse_request *request, struct fuse_passage *hole, uint64_t from,
                      uint64_t to)
 {
-    struct fuse_through *through = &request->front->through;
-    *hole = (struct fuse_passage){.kind = FUSE_PASS_HOLE,
-                                  .number = ++through->passage_count,
-                                  .span = {request->head.nodeid, from, to, request->head.pid}};
-    list_push_back(&through->passages, &hole->link);
-    await_passages(through, FUSE_PASS_WRITEBACK, &hole->span);
+    passage_add(request, hole, FUSE_PASS_HOLE, from, to);
+    await_passages(&request->front->through, FUSE_PASS_WRITEBACK, &hole->span);
+}
+
+void fuse_hole_resume(struct fuse_request *request, struct fuse_passage *hole, uint64_t from,
+                      uint64_t to)
+{
+    passage_add(request, hole, FUSE_PASS_ZEROES, from, to);
 }
 
 void fuse_hole_mend(struct fuse_request *request, struct fuse_passage *hole)
@@ -205,6 +221,19 @@ void fuse_hole_mend(struct fuse_request *request, struct fuse_passage *hole)
     hole->kind = FUSE_PASS_ZEROES;
     waitq_wake_all(&request->front->through.passed);
     fuse_drop_range(request->front, hole->span.ino, hole->span.from, hole->span.to);
+}
+
+/* O7 */
+void fuse_write_parks(struct fuse_request *request, const struct fuse_passage *write,
+                      struct fuse_passage *last_page)
+{
+    const uint64_t ino = write->span.ino, page_bytes = (uint64_t)getpagesize();
+    const uint64_t last = round_down(write->span.to - 1, page_bytes);
+    if (!client_has_old_pages(request->front->client, ino) || PLANT(FUSE_WRITE_UNPARKED) ||
+        fuse_has_page(request, ino, last))
+        return;
+    passage_add(request, last_page, FUSE_PASS_LOCKED, last, last + page_bytes);
+    fuse_read_parks(request->front, last_page);
 }
 
 const struct fuse_span *fuse_through_parked(const struct fuse_front *front,

@@ -51,14 +51,15 @@ struct fuse_passage {
         FUSE_PASS_WRITE,
         FUSE_PASS_DIRECT, /* a write that goes around the pages */
         FUSE_PASS_WRITEBACK,
+        FUSE_PASS_LOCKED, /* the last page of a write */
         FUSE_PASS_HOLE,   /* the client makes it, */
         FUSE_PASS_ZEROES, /* and has made it */
     } kind;
-    const struct fuse_request *request; /* NULL for a hole */
+    const struct fuse_request *request;
     uint64_t number;
     struct fuse_span span;
     uint8_t *bytes; /* of the request; NULL for a READ */
-    bool parked;    /* a READ of pages that has no right to their bytes yet (notify.c) */
+    bool parked;    /* its pages are locked, and have no bytes yet (notify.c) */
 };
 /* Before the client is called. It may change the bytes of a writeback. A READ does not wait. */
 may_yield void fuse_passage_begin(struct fuse_request *request, struct fuse_passage *passage,
@@ -72,7 +73,14 @@ may_yield must_check bool fuse_passage_mend(struct fuse_request *request,
 may_yield void fuse_hole_begin(struct fuse_request *request, struct fuse_passage *hole,
                                uint64_t from, uint64_t to);
 may_yield void fuse_hole_mend(struct fuse_request *request, struct fuse_passage *hole);
-/* Of the parked READs within the span, the one with the lowest offset. NULL: there is none. */
+/* An earlier daemon may have made this hole. Writebacks get its zeroes until fuse_passage_end. */
+void fuse_hole_resume(struct fuse_request *request, struct fuse_passage *hole, uint64_t from,
+                      uint64_t to);
+/* O7. Before a write through pages asks any server. It may begin the passage of its last page. The
+ * caller ends that when the client has the bytes. */
+may_yield void fuse_write_parks(struct fuse_request *request, const struct fuse_passage *write,
+                                struct fuse_passage *last_page);
+/* Of the parked requests within the span, the one with the lowest offset. NULL: there is none. */
 const struct fuse_span *fuse_through_parked(const struct fuse_front *front,
                                             const struct fuse_span *span);
 /* Is a program's write of the file under way? */
