@@ -25,6 +25,7 @@
  *      the names were looked up one after the other (front/fuse/moved.c). But a directory cannot
  *      get another parent while the rename has locked both: that is ESTALE (__d_unalias).
  *  N7. A rename or removal that gets ESTALE begins anew, once, and asks about all names.
+ *  N8. A link or a removal also has the lock of its file. Only the recent kernel here takes it.
  *
  * Not here. Pages (kernel_pages.c); negative names; second tries of other calls. */
 #include "kernel.h"
@@ -35,6 +36,7 @@
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "base/assert.h"
 #include "base/mem.h"
@@ -407,6 +409,13 @@ int kernel_setattr(struct kernel *kernel, uint64_t ino, uint32_t mode, uint64_t 
 
 /* ---- changes of names ---------------------------------------------------------------------- */
 
+/* N8. ino 0: the call has no such lock. */
+static void lock_file(struct kernel *kernel, uint64_t ino, bool locks)
+{
+    if (ino != 0 && kernel->is_recent)
+        (locks ? take_inode_lock : give_inode_lock)(kernel, ino);
+}
+
 /* Ask for a new name, and keep it. The caller has the directory's lock. */
 static int make_locked(struct kernel *kernel, const struct client_place *place,
                        const struct kernel_question *question, uint64_t *ret_ino)
@@ -416,10 +425,15 @@ static int make_locked(struct kernel *kernel, const struct client_place *place,
     int result = look_up_locked(kernel, place, true, &there);
     if (result != -ENOENT)
         return result < 0 ? result : -EEXIST;
+    const struct fuse_link_in *link = question->parts[0].data;
+    const uint64_t old_ino = question->opcode == FUSE_LINK ? link->oldnodeid : 0;
+    lock_file(kernel, old_ino, true);
     result = kernel_ask(&kernel->device, question, &entry, sizeof entry);
+    if (result >= 0)
+        learn_entry_attr(kernel, &entry, 0);
+    lock_file(kernel, old_ino, false);
     if (result < 0)
         return result;
-    learn_entry_attr(kernel, &entry, 0);
     learn_name(kernel, place, &entry);
     inode_take(kernel, place->dir)->until_ns = 0;
     *ret_ino = entry.nodeid;
@@ -462,8 +476,11 @@ static int remove_once(struct kernel *kernel, const struct client_place *place, 
     uint64_t ino;
     lock_take(&dir->lock, true);
     int result = look_up_locked(kernel, place, fresh, &ino);
-    if (result == 0)
+    if (result == 0) {
+        lock_file(kernel, ino, true);
         result = kernel_ask(&kernel->device, &question, NULL, 0);
+        lock_file(kernel, ino, false);
+    }
     if (result == 0) {
         inode_take(kernel, place->dir)->until_ns = 0;
         inode_outdate(kernel, ino);
@@ -645,6 +662,7 @@ struct kernel *kernel_new(struct sim_node *programs, struct sim_node *daemon)
 {
     struct kernel *kernel = calloc(1, sizeof *kernel);
     kernel->version = 1;
+    kernel->kept_fd = -1;
     kernel->last_thread = 1;
     list_init(&kernel->dentries);
     list_init(&kernel->pages);
@@ -661,19 +679,57 @@ void kernel_free(struct kernel *kernel)
     for (uint32_t i = 0; i < kernel->memory_count; i++)
         munmap(kernel->memories[i], sizeof *kernel->memories[i]);
     free(kernel->memories);
+    if (kernel->kept_fd >= 0)
+        close(kernel->kept_fd);
     free(kernel);
 }
 
-static struct fuse_keep *new_memory(struct kernel *kernel)
+/* fd -1: nobody else gets this memory. */
+static void open_memory(struct kernel *kernel, int fd)
 {
-    const struct fuse_keep_fds fds = {.memory = -1, .keeper = -1};
-    struct fuse_keep *keep;
-    if (fuse_keep_open(&fds, &keep) < 0)
+    const struct fuse_keep_fds fds = {.memory = fd, .keeper = -1};
+    if (fuse_keep_open(&fds, &kernel->keep) < 0)
         abort();
     kernel->memories =
         realloc(kernel->memories, (kernel->memory_count + 1) * sizeof kernel->memories[0]);
-    kernel->memories[kernel->memory_count++] = keep->memory;
-    return keep;
+    kernel->memories[kernel->memory_count++] = kernel->keep->memory;
+}
+
+struct client_kept *kernel_keep(struct kernel *kernel)
+{
+    if (kernel->kept_fd < 0)
+        kernel->kept_fd = memfd_create("kept", MFD_CLOEXEC);
+    assert(kernel->kept_fd >= 0);
+    open_memory(kernel, kernel->kept_fd);
+    struct client_kept *kept = fuse_keep_client(kernel->keep);
+    kept->secret = kept->secret ? kept->secret : env_entropy_u64() | 1;
+    return kept;
+}
+
+void kernel_kill_daemon(struct kernel *kernel)
+{
+    sim_node_crash(kernel->device.daemon);
+    kernel_device_orphan(&kernel->device);
+    munmap(kernel->memories[--kernel->memory_count], sizeof(struct keep_memory));
+    sim_node_restart(kernel->device.daemon);
+}
+
+static struct fuse_front *front_new(struct kernel *kernel, struct client *client)
+{
+    const struct fuse_options options = {.mountpoint = "/mnt", .keep = kernel->keep};
+    kernel->front = mem_zalloc(sizeof *kernel->front); /* lives as long as the daemon */
+    fuse_front_init(kernel->front, client, &options);
+    kernel->front->direct_maps = kernel->is_recent;
+    return kernel->front;
+}
+
+void kernel_resume(struct kernel *kernel, struct client *client)
+{
+    struct fuse_front *front = front_new(kernel, client);
+    front->devices[0] = &kernel->device.base;
+    fuse_through_resume(&front->through);
+    fuse_keep_resume(front);
+    fuse_channel_start(front, &kernel->device.base);
 }
 
 void kernel_be_recent(struct kernel *kernel)
@@ -689,7 +745,8 @@ uint64_t kernel_forgets(const struct kernel *kernel)
 
 void kernel_mount(struct kernel *kernel, struct client *client)
 {
-    const struct fuse_options options = {.mountpoint = "/mnt", .keep = new_memory(kernel)};
+    if (kernel->kept_fd < 0)
+        open_memory(kernel, -1);
     struct sim_node *programs = kernel->device.programs, *daemon = kernel->device.daemon;
     forget_all(kernel);
     kernel_device_init(&kernel->device, programs, daemon);
@@ -699,8 +756,5 @@ void kernel_mount(struct kernel *kernel, struct client *client)
     kernel->device.visit_node = visit_node;
     pages_serve(&kernel->device);
     kernel->device.context = kernel;
-    struct fuse_front *front = mem_zalloc(sizeof *front); /* lives as long as the daemon */
-    kernel->front = front;
-    fuse_front_init(front, client, &options);
-    fuse_channel_start(front, &kernel->device.base);
+    fuse_channel_start(front_new(kernel, client), &kernel->device.base);
 }

@@ -6,7 +6,7 @@
  * speaks the FUSE protocol with the mount's daemon, in which front/fuse runs.
  *
  * Programs, and the kernel with them, run on one simulated node, the daemon on another. So the
- * daemon can be stopped (sim_pause) while programs go on. Crash both or none. */
+ * daemon can be stopped (sim_pause) while programs go on. Crash both or none, or see kernel_keep. */
 
 #include "client/client.h"
 #include "env/sim.h"
@@ -18,6 +18,12 @@ struct kernel *kernel_new(struct sim_node *programs, struct sim_node *daemon);
 void kernel_free(struct kernel *kernel);
 /* Mount: a fiber of the daemon calls this. What the kernel knew from an earlier mount is gone. */
 void kernel_mount(struct kernel *kernel, struct client *client);
+/* For a mount with a keeper. Each daemon calls this first, and makes its client with the result.
+ * The first one goes on with kernel_mount, the next ones with kernel_resume. */
+struct client_kept *kernel_keep(struct kernel *kernel);
+may_yield void kernel_resume(struct kernel *kernel, struct client *client);
+/* kill -9 of such a daemon, not by itself. Its node is up again afterwards, and has no fibers. */
+void kernel_kill_daemon(struct kernel *kernel);
 /* From now on it is Linux 6.17 or later (P11 and P12 in kernel_pages.c). No file is open. */
 void kernel_be_recent(struct kernel *kernel);
 /* How often the daemon of this mount has told it to forget something. */
@@ -73,6 +79,8 @@ may_yield int kernel_truncate(struct kernel_file *file, uint64_t size);
 /* Make room for the file's first bytes. */
 may_yield int kernel_fallocate(struct kernel_file *file, uint64_t bytes);
 may_yield int kernel_punch(struct kernel_file *file, uint64_t offset, uint64_t bytes);
+/* lseek(SEEK_END): the size, or -errno. fiber_work names the thread. */
+may_yield int kernel_seek_end(struct kernel_file *file);
 /* read(2), and a load and a store through a shared mapping. The bytes lie within one page.
  * -ENODATA: they end behind the size that the kernel knows. */
 may_yield int kernel_read(struct kernel_file *file, uint64_t offset, void *bytes, uint32_t count);

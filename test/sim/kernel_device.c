@@ -24,6 +24,7 @@ struct message {
     kernel_call_fn call; /* of kernel_call */
     struct waitq wait;   /* of the side that sent it */
     uint64_t unique;
+    bool is_answered;
     bool done;
     bool sleeps; /* a store has set its size, and waits for the page */
     int result;  /* bytes of the answer, or -errno */
@@ -222,8 +223,12 @@ static int64_t take_answer(struct kernel_device *device, const struct fuse_out_h
 {
     struct message *message;
     list_for_each (message, &device->messages, link) {
-        if (message->unique != head->unique)
+        if (message->unique != (head->unique & ~(uint64_t)FUSE_INTERRUPT_BIT) ||
+            message->is_answered)
             continue;
+        if (head->unique & FUSE_INTERRUPT_BIT) /* the daemon asks whether it still waits */
+            return head->len;
+        message->is_answered = true;
         message->bytes = 0;
         for (int i = 1; i < count; i++)
             add(message, parts[i].iov_base, parts[i].iov_len);
@@ -341,10 +346,13 @@ static int64_t device_visit(struct fuse_device *base, const struct fuse_errand *
     return -1;
 }
 
-/* No call here asks for attributes while it has the lock. */
+/* No other call here asks for attributes while it has the lock. */
 static enum fuse_lock_state device_has_lock(const struct fuse_request *request, bool by_file)
 {
-    return FUSE_HAS_NO_LOCK;
+    const struct kernel_device *device = container_of(request->device, struct kernel_device, base);
+    return device->seeks(device->context, request->head.nodeid, request->head.pid)
+               ? FUSE_HAS_LOCK
+               : FUSE_HAS_NO_LOCK;
 }
 
 static bool device_gone(struct fuse_device *base)
@@ -377,6 +385,16 @@ void kernel_device_init(struct kernel_device *device, struct sim_node *programs,
     list_init(&device->messages);
     list_init(&device->unread);
     waitq_init(&device->reader);
+}
+
+void kernel_device_orphan(struct kernel_device *device)
+{
+    struct message *message;
+    waitq_init(&device->reader);
+    list_for_each (message, &device->messages, link) {
+        if (message->unique == 0)
+            waitq_init(&message->wait);
+    }
 }
 
 void kernel_device_fini(struct kernel_device *device)

@@ -27,6 +27,7 @@ struct kernel_device {
     may_yield int (*store)(void *context, const struct fuse_notify_store_out *what,
                            const uint8_t *bytes);
     bool (*has_page)(void *context, uint64_t ino, uint64_t offset);
+    bool (*seeks)(void *context, uint64_t ino, uint32_t thread);
     /* As struct fuse_device.visit. Both end with a 0, or the attribute is empty. Returns the
      * size that the kernel has afterwards, or -1. */
     may_yield int (*visit)(void *context, struct slice name, struct slice attribute);
@@ -38,6 +39,9 @@ void kernel_device_init(struct kernel_device *device, struct sim_node *programs,
                         struct sim_node *daemon);
 /* Nobody is at work with it any more, or all have died. */
 void kernel_device_fini(struct kernel_device *device);
+
+/* The daemon has died. Its notifications and visits go on, and nobody waits for them. */
+void kernel_device_orphan(struct kernel_device *device);
 
 /* A line of the log, with the programs' node and the clock of the caller. CFS_LOG=debug shows it. */
 void kernel_trace(const struct kernel_device *device, uint64_t ino, const char *format, ...)

@@ -27,6 +27,7 @@ struct inode {
     uint64_t version;
     uint64_t size;      /* what reads and mappings go by; attr has what stat(2) was told */
     uint64_t writes_to; /* the end of a write through pages that is under way; or 0 */
+    uint32_t seeker;    /* the thread that has the lock for an lseek; or 0 */
     bool resizes;       /* a call is changing the size: answers to questions are dropped */
     bool truncates;     /* no writeback is sent */
     uint32_t sending;   /* writebacks */
@@ -36,7 +37,9 @@ struct inode {
 
 struct kernel {
     struct kernel_device device;
-    struct fuse_front *front; /* of the daemon */
+    struct fuse_front *front; /* of the daemon, */
+    struct fuse_keep *keep;   /* and its memory */
+    int kept_fd;              /* the file of that memory, if there is a keeper; or -1 */
     bool is_recent;
     struct list inodes[INODE_BUCKETS];
     struct list dentries;

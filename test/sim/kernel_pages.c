@@ -29,9 +29,10 @@
  *      page back first. It neither asks for the size nor sets it.
  * P12. A writeback begins by zeroing its page behind the kernel's size. It spares the bytes of a
  *      write that is under way, though some kernels do not (grow_zeroes in test/kernel).
+ * P13. A READ may also be for the next page, if that is not there.
  *
- * Not here. Reading ahead. And a fault of Linux: who has taken an answer with another size may
- * stand still before he zeroes the rest of the last page (test/kernel shows it). */
+ * Not here. A fault of Linux: who has taken an answer with another size may stand still before he
+ * zeroes the rest of the last page (test/kernel shows it). */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
@@ -198,30 +199,50 @@ static int write_back(const struct kernel *kernel, struct inode *inode, struct p
     return result;
 }
 
-/* P1. The page is valid and locked. */
-static int page_fetch(struct kernel_file *file, uint64_t index, struct page **ret_page)
+/* One READ for pages that follow each other. The caller has their locks. */
+static int pages_fill(struct kernel_file *file, struct page **pages, uint32_t count)
 {
-    struct page *page = page_grab(file->kernel, file->inode, index, true);
-    const struct fuse_read_in in = {.fh = file->fh, .offset = index * PAGE, .size = PAGE};
+    uint8_t bytes[KERNEL_PAGES * PAGE] = {0};
+    const struct fuse_read_in in = {
+        .fh = file->fh, .offset = pages[0]->index * PAGE, .size = count * PAGE};
     const struct kernel_question question = {
         FUSE_READ, file->inode->ino, {slice_of(&in, sizeof in)}};
     struct inode *inode = file->inode;
     const uint64_t asked = file->kernel->version;
-    const int result =
-        page->valid ? PAGE : kernel_ask(&file->kernel->device, &question, page->bytes, PAGE);
-    if (result < 0) {
-        page_leave(page);
+    const int result = kernel_ask(&file->kernel->device, &question, bytes, in.size);
+    if (result < 0)
         return result;
-    }
-    memset(page->bytes + result, 0, (size_t)(PAGE - result));
-    if (result < PAGE && in.offset + result < inode->size && inode->version <= asked &&
+    if (result < (int)in.size && in.offset + result < inode->size && inode->version <= asked &&
         !inode->resizes) { /* P8 */
         inode_resize(file->kernel, inode, in.offset + result, "read");
         inode->version = ++file->kernel->version;
     }
-    page->valid = true;
-    *ret_page = page;
+    for (uint32_t i = 0; i < count; i++) {
+        memcpy(pages[i]->bytes, bytes + i * PAGE, PAGE);
+        pages[i]->valid = true;
+    }
     return 0;
+}
+
+/* P13 */
+static bool reads_ahead(const struct kernel_file *file, uint64_t index)
+{
+    return file->kernel->is_recent && index < KERNEL_PAGES && !file->inode->pages[index] &&
+           index * PAGE < file->inode->size && env_entropy_u64() % 2;
+}
+
+/* P1. The page is valid and locked. */
+static int page_fetch(struct kernel_file *file, uint64_t index, struct page **ret_page)
+{
+    struct page *pages[KERNEL_PAGES] = {page_grab(file->kernel, file->inode, index, true)};
+    uint32_t count = 1;
+    for (; !pages[0]->valid && reads_ahead(file, index + count); count++)
+        pages[count] = page_grab(file->kernel, file->inode, index + count, true);
+    const int result = pages[0]->valid ? 0 : pages_fill(file, pages, count);
+    for (uint32_t i = result < 0 ? 0 : 1; i < count; i++)
+        page_leave(pages[i]);
+    *ret_page = pages[0];
+    return result;
 }
 
 /* ---- all pages of a file ------------------------------------------------------------------- */
@@ -341,8 +362,15 @@ static bool has_page(void *context, uint64_t ino, uint64_t offset)
     return page && page->valid && offset < inode->size;
 }
 
+static bool seeks(void *context, uint64_t ino, uint32_t thread)
+{
+    const struct inode *inode = inode_find(context, ino);
+    return inode && inode->seeker == thread;
+}
+
 void pages_serve(struct kernel_device *device)
 {
+    device->seeks = seeks;
     device->forget_pages = forget_pages;
     device->store_size = store_size;
     device->store = store;
@@ -631,6 +659,18 @@ int kernel_read(struct kernel_file *file, uint64_t offset, void *bytes, uint32_t
     struct fuse_attr attr;
     const int result = inode_refresh(file->kernel, file->inode->ino, &in, &attr);
     return result < 0 ? result : kernel_load(file, offset, bytes, count);
+}
+
+int kernel_seek_end(struct kernel_file *file)
+{
+    const struct fuse_getattr_in in = {.getattr_flags = FUSE_GETATTR_FH, .fh = file->fh};
+    struct inode *inode = file->inode;
+    lock_take(&inode->lock, true);
+    inode->seeker = *(const uint32_t *)fiber_work();
+    const int result = inode_refresh(file->kernel, inode->ino, &in, &(struct fuse_attr){0});
+    inode->seeker = 0;
+    lock_give(&inode->lock);
+    return result < 0 ? result : (int)inode->size;
 }
 
 /* P5 */

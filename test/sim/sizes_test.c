@@ -6,8 +6,9 @@
  * mapping, add room by ftruncate and fallocate, make holes, and cut off the last cells. Only its
  * owner changes a cell, so a reader knows the oldest stamp that it may get. At the end the file is
  * read anew. A program asks for the size before it loads through a mapping (docs/limits.md). The
- * first files have a fixed scene. The last ones also get direct reads, appends, and loads just after
- * an open. Virtual time; arguments: seeds. */
+ * first files have a fixed scene. Later ones also get direct reads, appends, loads just after an
+ * open, and calls whose answers have a size. Daemons are killed beside the last ones.
+ * Virtual time; arguments: seeds. CFS_LOG=debug shows each call, and what the kernels do. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -20,16 +21,19 @@
 #include "cluster.h"
 #include "kernel.h"
 
-enum { SEEDS = 4, NODES = 3, MOUNTS = 3, PROGRAMS = 3 * MOUNTS, FILES = 45 };
-enum { OLD_FILES = 30 }; /* the others meet a recent kernel, the first in a scene */
+enum { SEEDS = 4, NODES = 3, MOUNTS = 3, PROGRAMS = 3 * MOUNTS, FILES = 50 };
+enum { OLD_FILES = 30 };  /* the others meet a recent kernel, the first in a scene */
+enum { CALM_FILES = 40 }; /* the others meet kills of daemons, the first in a scene */
 enum { CELLS = KERNEL_PAGES * KERNEL_PAGE_BYTES / CELL_BYTES, NEAR = 4, CUTS = 8, NONE = CELLS };
-enum { NO_PROCESS = 1 << 30 };    /* numbers of threads: the daemon finds none of them in /proc */
-enum { ADDERS = 4 };              /* scenes: by either call, with the write lease and without */
-enum { PUNCHERS = ADDERS + 4 };   /* holes: by either open, in the inode and in an object */
-enum { WRITERS = PUNCHERS + 1 };  /* a cut beside a write */
-enum { SCENES = WRITERS + 1 };    /* a slow writeback */
-#define STUCK_NS (4 * NS_PER_S)   /* below ENDED_NS of latch.c */
-#define SHORT_NS (50 * NS_PER_MS) /* short_read.c may give up then */
+enum { NO_PROCESS = 1 << 30 };     /* numbers of threads: the daemon finds none of them in /proc */
+enum { ADDERS = 4 };               /* scenes: by either call, with the write lease and without */
+enum { PUNCHERS = ADDERS + 4 };    /* holes: by either open, in the inode and in an object */
+enum { WRITERS = PUNCHERS + 1 };   /* a cut beside a write */
+enum { SCENES = WRITERS + 1 };     /* a slow writeback */
+#define STUCK_NS (4 * NS_PER_S)    /* below ENDED_NS of latch.c */
+#define SHORT_NS (50 * NS_PER_MS)  /* short_read.c may give up then */
+#define KILL_NS  (400 * NS_PER_MS) /* between two kills, at most */
+#define START_NS (40 * NS_PER_MS)  /* of the next daemon; no notification stalls so long */
 #define STEP_NS  (400 * NS_PER_MS)
 
 struct cell {
@@ -62,6 +66,7 @@ struct program {
     uint32_t flags;
     uint32_t own; /* the cell that it has written last */
     struct kernel_file *file;
+    bool is_linked; /* it has a name in run->links */
     bool done;
 };
 
@@ -72,8 +77,11 @@ struct run {
     struct sim_node *hosts[MOUNTS]; /* of programs */
     struct kernel *kernels[MOUNTS];
     struct client *clients[MOUNTS];
+    bool is_replaced[MOUNTS]; /* the next daemon does not serve yet */
+    uint32_t kills;
     struct program programs[PROGRAMS];
     struct file file;
+    uint64_t links; /* a directory */
     uint32_t files;
     uint32_t last_stamp;
     uint32_t reads;
@@ -97,9 +105,19 @@ static void expect(struct run *run, bool is_so, const char *what)
 
 /* ---- calls ---------------------------------------------------------------------------------- */
 
+static char file_name(uint32_t number)
+{
+    return (char)('a' + number);
+}
+
 static bool is_recent(const struct run *run)
 {
     return run->files > OLD_FILES;
+}
+
+static bool has_kills(const struct run *run)
+{
+    return run->files > CALM_FILES + 1;
 }
 
 static may_yield void reopen(struct program *program)
@@ -154,6 +172,8 @@ static may_yield void change(struct program *program, bool maps)
     uint8_t bytes[CELL_BYTES];
     cell->begun = ++run->last_stamp;
     cell_fill(bytes, cell->begun, program->own);
+    log_debug("change", "thread=%x at=%u maps=%d stamp=%u", program->thread,
+              program->own * CELL_BYTES, maps, cell->begun);
     CHECK((maps ? kernel_store : kernel_write)(program->file, program->own * CELL_BYTES,
                                                slice_of(bytes, sizeof bytes)));
     cell->ended = cell->begun;
@@ -169,6 +189,7 @@ static may_yield void punch(struct program *program)
     run->file.gaps++;
     cell->cuts++;
     cell->begun++;
+    log_debug("punch", "thread=%x at=%u", program->thread, (uint32_t)offset);
     CHECK(kernel_punch(program->file, offset, CELL_BYTES));
     *cell = (struct cell){.gone = run->last_stamp, .cuts = cell->cuts + 1};
 }
@@ -241,6 +262,76 @@ static may_yield void cut(struct program *program)
     run->cuts++;
 }
 
+/* The file has so many cells for sure. */
+static uint32_t sure_end(const struct file *file)
+{
+    uint32_t end = file->next;
+    while (end > 0 && (file->cells[end - 1].ended == CELL_ZERO || file->cells[end - 1].cuts % 2))
+        end--;
+    return end;
+}
+
+/* By lseek or by stat. A size is judged if no cut has run beside the call. */
+static may_yield void measure(struct program *program, bool seeks)
+{
+    struct run *run = program->run;
+    const struct file *file = &run->file;
+    const uint32_t cuts = file->cuts, least = sure_end(file);
+    const bool is_cut = file->truncates;
+    struct fuse_attr attr = {0};
+    const int result = seeks ? kernel_seek_end(program->file)
+                             : kernel_getattr(run->kernels[program->mount], file->ino, &attr);
+    const uint32_t size = seeks ? (uint32_t)result : (uint32_t)attr.size;
+    log_debug("size", "thread=%x seeks=%d size=%u least=%u most=%u", program->thread, seeks, size,
+              least * CELL_BYTES, file->reach * CELL_BYTES);
+    CHECK(result);
+    if (is_cut || cuts != file->cuts)
+        return;
+    expect(run, size >= least * CELL_BYTES, "a size is from before a write");
+    expect(run, size <= file->reach * CELL_BYTES || file->has_more, "a size is from before a cut");
+}
+
+static void pass_over(void *context, struct slice name, uint64_t ino)
+{
+}
+
+/* Their answers have the file's size, too. */
+static may_yield void use_names(struct program *program)
+{
+    struct run *run = program->run;
+    struct kernel *kernel = run->kernels[program->mount];
+    const char own = (char)('a' + (program - run->programs)), name = file_name(run->files - 1);
+    const struct client_place link = {run->links, slice_of(&own, 1)};
+    switch (below(run, 4)) {
+    case 0:
+        CHECK(kernel_lookup(kernel, &(struct client_place){CFS_ROOT_INO, slice_of(&name, 1)},
+                            &(uint64_t){0}));
+        break;
+    case 1:
+        CHECK(kernel_list(kernel, below(run, 2) ? CFS_ROOT_INO : run->links, pass_over, NULL));
+        break;
+    case 2:
+        CHECK(kernel_setattr(kernel, run->file.ino, below(run, 2) ? 0644 : 0664, 1));
+        break;
+    default:
+        CHECK(program->is_linked ? kernel_unlink(kernel, &link)
+                                 : kernel_link(kernel, run->file.ino, &link));
+        program->is_linked = !program->is_linked;
+    }
+}
+
+static may_yield void call_aside(struct program *program)
+{
+    struct run *run = program->run;
+    const uint32_t choice = below(run, 6);
+    if (choice < 2)
+        CHECK(choice ? kernel_fsync(program->file) : kernel_write_back(program->file));
+    else if (choice < 4)
+        measure(program, choice % 2);
+    else
+        use_names(program);
+}
+
 static may_yield void call(struct program *program)
 {
     struct run *run = program->run;
@@ -259,6 +350,54 @@ static may_yield void call(struct program *program)
         change(program, true);
     else if (mode != O_WRONLY && next >= back)
         look(program, next - back, below(run, 2));
+}
+
+/* ---- daemons -------------------------------------------------------------------------------- */
+
+static void daemon_fiber(void *arg)
+{
+    struct program *program = arg; /* the mount's first one */
+    struct run *run = program->run;
+    struct kernel *kernel = run->kernels[program->mount];
+    struct map_client *map;
+    const bool resumes = run->is_replaced[program->mount];
+    if (resumes)
+        fiber_sleep(START_NS);
+    const struct client_options options = {.kept = kernel_keep(kernel)};
+    struct client *client = cluster_client_as(&run->cluster, &options, &map);
+    run->clients[program->mount] = client;
+    run->is_replaced[program->mount] = false;
+    if (resumes) {
+        kernel_resume(kernel, client);
+        return;
+    }
+    client_files_restored(client);
+    kernel_mount(kernel, client);
+    program->done = true;
+}
+
+static void kill_daemon(struct run *run, uint32_t mount)
+{
+    if (run->is_replaced[mount])
+        return;
+    log_debug("kill", "node=%u", sim_node_number(run->hosts[mount]));
+    run->is_replaced[mount] = true;
+    run->kills++;
+    kernel_kill_daemon(run->kernels[mount]);
+    reactor_spawn(sim_node_reactor(run->daemons[mount]), "daemon", daemon_fiber,
+                  &run->programs[mount]);
+}
+
+static void killer_fiber(void *arg)
+{
+    struct run *run = arg;
+    const uint32_t files = run->files;
+    for (;;) {
+        fiber_sleep(below(run, KILL_NS));
+        if (run->files != files || run->file.next == CELLS)
+            return;
+        kill_daemon(run, below(run, MOUNTS));
+    }
 }
 
 /* ---- programs ------------------------------------------------------------------------------- */
@@ -280,8 +419,9 @@ static void program_fiber(void *arg)
         const uint64_t think_ns = 200 * NS_PER_US << below(run, 8);
         while (!run->failed && run->file.next < CELLS && below(run, run->file.calls_per_open) > 0) {
             const uint64_t began_ns = env_now_ns();
-            call(program);
-            run->longest_ns = MAX(run->longest_ns, env_now_ns() - began_ns);
+            (is_recent(run) && below(run, 4) == 0 ? call_aside : call)(program);
+            if (!has_kills(run)) /* kills may keep a latch until its end */
+                run->longest_ns = MAX(run->longest_ns, env_now_ns() - began_ns);
             fiber_sleep(below(run, think_ns));
         }
         CHECK(run->failed ? 0 : kernel_close(program->file));
@@ -454,16 +594,61 @@ static void late_size_fiber(void *arg)
     program->done = true;
 }
 
+/* The daemon has made a hole, and dies before the kernel has dropped its page. A second program has
+ * stored beside the hole. So the next daemon gets a writeback with the old bytes. */
+static void lost_hole_fiber(void *arg)
+{
+    struct program *program = arg;
+    struct run *run = program->run;
+    struct kernel *kernel = run->kernels[program->mount];
+    const bool punches = program == &run->programs[0], stores = program == &run->programs[MOUNTS];
+    const uint64_t began_ns = env_now_ns();
+    fiber_set_work(&program->thread);
+    CHECK(kernel_open(kernel, run->file.ino, program->mount ? O_RDONLY : O_RDWR, &program->file));
+    if (punches || stores) {
+        extend(program);
+        change(program, true);
+        fiber_sleep_until(began_ns + (punches ? 1 : 2) * STEP_NS);
+    }
+    if (punches) {
+        kernel_stall_drops(kernel, STEP_NS + START_NS / 2);
+        punch(program);
+    } else if (stores) {
+        change(program, true);
+        kernel_stall_drops(kernel, 0);
+        kill_daemon(run, program->mount);
+    }
+    fiber_sleep_until(began_ns + 5 * STEP_NS);
+    CHECK(run->failed ? 0 : kernel_close(program->file));
+    program->done = true;
+}
+
+/* number: of the file, from 1. NULL: it has random calls. */
+static fiber_fn scene_of(uint32_t number)
+{
+    return number <= ADDERS           ? late_adder_fiber
+           : number <= PUNCHERS       ? late_puncher_fiber
+           : number <= WRITERS        ? late_writer_fiber
+           : number <= SCENES         ? late_drop_fiber
+           : number == OLD_FILES + 1  ? late_size_fiber
+           : number == CALM_FILES + 1 ? lost_hole_fiber
+                                      : NULL;
+}
+
 static void make_fiber(void *arg)
 {
     struct program *program = arg;
     struct run *run = program->run;
-    const char name = (char)('a' + run->files++);
+    const char name = file_name(run->files++);
     const struct client_place place = {CFS_ROOT_INO, slice_of(&name, 1)};
     run->file = (struct file){.adds = run->files <= SCENES || run->files % 3 != 0,
                               .cuts = run->files % 5 < 2 ? CUTS << below(run, 3) : 0,
                               .calls_per_open = below(run, 3) ? 20 : 3};
     CHECK(kernel_make(run->kernels[program->mount], &place, S_IFREG | 0644, &run->file.ino));
+    if (run->files == OLD_FILES + 1)
+        CHECK(kernel_make(run->kernels[program->mount],
+                          &(struct client_place){CFS_ROOT_INO, slice_of("links", 5)},
+                          S_IFDIR | 0755, &run->links));
     program->done = true;
 }
 
@@ -475,16 +660,6 @@ static void verify_fiber(void *arg)
     for (uint32_t index = 0; index < CELLS && !run->failed; index++)
         look(program, index, false);
     CHECK(run->failed ? 0 : kernel_close(program->file));
-    program->done = true;
-}
-
-static void mount_fiber(void *arg)
-{
-    struct program *program = arg;
-    struct run *run = program->run;
-    struct map_client *map;
-    run->clients[program->mount] = cluster_client(&run->cluster, &map);
-    kernel_mount(run->kernels[program->mount], run->clients[program->mount]);
     program->done = true;
 }
 
@@ -524,6 +699,7 @@ static uint32_t late_recalls(const struct run *run)
 static bool run_seed(uint64_t seed, bool asked)
 {
     struct run *run = calloc(1, sizeof *run);
+    uint32_t late = 0;
     char ip[16];
     random_init(&run->random, seed);
     cluster_start(&run->cluster, seed, NODES, 2);
@@ -537,32 +713,27 @@ static bool run_seed(uint64_t seed, bool asked)
         run->hosts[i] = sim_node_new(run->cluster.sim, ip);
         run->kernels[i] = kernel_new(run->hosts[i], run->daemons[i]);
     }
-    perform(run, MOUNTS, run->daemons, mount_fiber);
+    perform(run, MOUNTS, run->daemons, daemon_fiber);
     while (run->files < FILES && !run->failed) {
         for (uint32_t i = 0; i < MOUNTS && run->files == OLD_FILES; i++)
             kernel_be_recent(run->kernels[i]);
         perform(run, 1, run->hosts, make_fiber);
-        if (run->files <= SCENES)
-            perform(run, MOUNTS + 1, run->hosts,
-                    run->files <= ADDERS     ? late_adder_fiber
-                    : run->files <= PUNCHERS ? late_puncher_fiber
-                    : run->files <= WRITERS  ? late_writer_fiber
-                                             : late_drop_fiber);
-        else if (run->files == OLD_FILES + 1)
-            perform(run, MOUNTS + 1, run->hosts, late_size_fiber);
-        else
-            perform(run, PROGRAMS, run->hosts, program_fiber);
+        if (has_kills(run))
+            reactor_spawn(sim_node_reactor(run->hosts[0]), "killer", killer_fiber, run);
+        const fiber_fn scene = scene_of(run->files);
+        perform(run, scene ? MOUNTS + 1 : PROGRAMS, run->hosts, scene ? scene : program_fiber);
         perform(run, MOUNTS, run->hosts, verify_fiber);
+        late = run->files <= CALM_FILES ? late_recalls(run) : late;
     }
     expect(run, run->longest_ns < STUCK_NS, "a call and a recall have waited for each other");
     /* One seed in some hundred has such a recall (docs/limits.md). The usual ones have none. */
-    expect(run, run->failed || asked || late_recalls(run) == 0, "a recall of pages was late");
+    expect(run, run->failed || asked || late == 0, "a recall of pages was late");
     const bool passed = !run->failed;
     if (passed)
         printf("ok seed %llu, %u changes, %u calls that add room, %u cuts, %u reads judged, %u "
-               "late recalls, longest call %u ms\n",
+               "late recalls, longest call %u ms, %u kills\n",
                (unsigned long long)seed, run->last_stamp, run->additions, run->cuts, run->reads,
-               late_recalls(run), (uint32_t)(run->longest_ns / NS_PER_MS));
+               late, (uint32_t)(run->longest_ns / NS_PER_MS), run->kills);
     else
         printf("FAILED seed %llu, file %u%s: %s (%d)\n", (unsigned long long)seed, run->files,
                run->file.adds ? " with added room" : "", run->failed, run->error);
