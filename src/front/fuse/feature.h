@@ -9,7 +9,7 @@
 
 enum fuse_feature {
     FUSE_FEATURE_READDIRPLUS,     /* attributes come with names */
-    FUSE_FEATURE_PARALLEL_WRITES, /* direct writes inside one file do not wait for each other */
+    FUSE_FEATURE_PARALLEL_WRITES, /* writes with O_DIRECT do not wait for each other */
     FUSE_FEATURE_LARGE_REQUESTS,  /* reads and writes of 1 MiB; else of 128 KiB */
     FUSE_FEATURE_EPOCH,           /* one message makes the kernel forget all names (notify.c) */
     FUSE_FEATURE_QUEUES,          /* FUSE over io_uring (queues.c) */

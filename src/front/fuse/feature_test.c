@@ -77,12 +77,12 @@ static may_yield struct fuse_init_out init(uint32_t minor, uint32_t flags, uint3
     return out;
 }
 
-static may_yield uint32_t open_flags(void)
+static may_yield uint32_t open_flags(uint32_t flags)
 {
     const struct {
         struct fuse_create_in in;
         char name[8];
-    } call = {{.flags = O_WRONLY, .mode = S_IFREG | 0666}, "file"};
+    } call = {{.flags = O_WRONLY | flags, .mode = S_IFREG | 0666}, "file"};
     struct fuse_open_out out;
     serve(FUSE_CREATE, &call, sizeof call);
     memcpy(&out, test.reply + sizeof(struct fuse_entry_out), sizeof out);
@@ -102,7 +102,8 @@ static may_yield void choices(void)
         CHECK(!(out.flags2 & FUSE_HAS_SYNCFS) == !(used & SYNCFS));
         CHECK(out.max_write == (used & LARGE ? 1u << 20 : 128u << 10));
         CHECK(out.max_pages * 4096u == out.max_write && features->io_bytes == out.max_write);
-        CHECK(!(open_flags() & FOPEN_PARALLEL_DIRECT_WRITES) == !(used & PARALLEL));
+        CHECK(!(open_flags(O_DIRECT) & FOPEN_PARALLEL_DIRECT_WRITES) == !(used & PARALLEL));
+        CHECK(!(open_flags(0) & FOPEN_PARALLEL_DIRECT_WRITES));
     }
     CHECK(init(31, 0, EPOCH | QUEUES).max_write == 128 << 10);
     CHECK(features->offered == 0 && features->used == 0);

@@ -54,7 +54,9 @@ static void open_encode(const struct fuse_request *request, struct client_file *
                         uint32_t flags, struct fuse_open_out *ret_open)
 {
     struct fuse_front *front = request->front;
-    const bool parallel = fuse_features_use(&front->features, FUSE_FEATURE_PARALLEL_WRITES);
+    /* Other writes that overlap must not mix, and Linux cuts them into requests. */
+    const bool parallel =
+        (flags & O_DIRECT) && fuse_features_use(&front->features, FUSE_FEATURE_PARALLEL_WRITES);
     *ret_open = (struct fuse_open_out){
         .fh = fuse_handle_add(&front->handles, file),
         .open_flags = parallel ? FOPEN_PARALLEL_DIRECT_WRITES : 0,
