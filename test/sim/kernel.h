@@ -6,7 +6,7 @@
  * speaks the FUSE protocol with the mount's daemon, in which front/fuse runs.
  *
  * Programs, and the kernel with them, run on one simulated node, the daemon on another. So the
- * daemon can be stopped (sim_pause) while programs go on. Crash both or none, or see kernel_keep. */
+ * daemon can be stopped (sim_pause) while programs go on. Crash both, or see kernel_keep. */
 
 #include "client/client.h"
 #include "env/sim.h"

@@ -43,7 +43,7 @@ void kernel_device_fini(struct kernel_device *device);
 /* The daemon has died. Its notifications and visits go on, and nobody waits for them. */
 void kernel_device_orphan(struct kernel_device *device);
 
-/* A line of the log, with the programs' node and the clock of the caller. CFS_LOG=debug shows it. */
+/* A line of the log, with the programs' node and the caller's clock. CFS_LOG=debug shows it. */
 void kernel_trace(const struct kernel_device *device, uint64_t ino, const char *format, ...)
     printf_like(3, 4);
 

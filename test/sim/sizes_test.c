@@ -561,7 +561,7 @@ static void late_drop_fiber(void *arg)
     program->done = true;
 }
 
-/* T9. A truncation adds room, and the kernel hears of that late. Another mount writes into the room.
+/* T9. A truncation adds room, and the kernel hears of that late. Another mount writes there.
  * A second program here reads the page, stores into it, and has it written back. */
 static void late_size_fiber(void *arg)
 {

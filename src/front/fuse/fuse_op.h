@@ -25,8 +25,8 @@ may_yield int fuse_op_rename2(struct fuse_request *request);
 may_yield int fuse_op_link(struct fuse_request *request);
 
 may_yield int fuse_op_getattr(struct fuse_request *request);
-/* For a request whose answer has no size. The kernel is told a greater size of the open file, as for
- * a question whose answer it drops. Errors as of GETATTR. */
+/* For a request whose answer has no size. The kernel is told a greater size of the open file, as
+ * for a question whose answer it drops. Errors as of GETATTR. */
 may_yield must_check int fuse_bring_size(struct fuse_request *request);
 may_yield int fuse_op_statx(struct fuse_request *request);
 may_yield int fuse_op_setattr(struct fuse_request *request);

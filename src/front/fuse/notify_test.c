@@ -481,7 +481,7 @@ static void open_first(void *arg)
     kernel_send_as(FUSE_OPEN, test.ino, OTHERS, slice_of(&open, sizeof open));
 }
 
-/* G8 in sizes.c. The first open sends the size of a dropped answer, and a second one overtakes it. */
+/* G8 in sizes.c. The first open sends the size of a dropped answer, and a second one comes. */
 static void second_open_body(void)
 {
     const struct fuse_open_in open = {.flags = O_RDONLY};
