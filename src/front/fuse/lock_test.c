@@ -585,6 +585,8 @@ static void writebacks_body(void)
 {
     test.mapped = start();
     const uint64_t fh = fuse_handle_add(&test.front.handles, create(test.front.client, "lock"));
+    struct client_file *mapped = fuse_handle_find(&test.front.handles, test.mapped);
+    CHECK(write_at(mapped, 300 * 8192, "end", 3) == 0); /* a writeback makes no file longer */
     fake.object_ns = 10 * NS_PER_MS;
     for (uint32_t i = 0; i < FUSE_BACKGROUND_MAX; i++)
         ask_writeback(test.mapped);

@@ -334,20 +334,17 @@ static may_yield int write_around(struct fuse_request *request, struct client_fi
 }
 
 /* T11 */
-static uint32_t bytes_in_file(struct fuse_front *front, const struct client_file *file,
-                              uint64_t offset, uint32_t bytes)
+static uint32_t bytes_in_file(const struct client_file *file, uint64_t offset, uint32_t bytes)
 {
     struct wire_attr attr;
     client_file_attr(file, &attr);
-    if (offset + bytes <= attr.size || !fuse_is_cut(front, &attr))
-        return bytes;
-    return (uint32_t)(MAX(attr.size, offset) - offset);
+    return (uint32_t)MIN((uint64_t)bytes, MAX(attr.size, offset) - offset);
 }
 
 int fuse_tail_write_back(struct fuse_request *request, struct client_file *file, uint64_t offset,
                          struct buf_slice data)
 {
-    data.bytes = bytes_in_file(request->front, file, offset, data.bytes);
+    data.bytes = bytes_in_file(file, offset, data.bytes);
     if (data.bytes == 0)
         return 0;
     return has_spare(request->front, request->head.nodeid)
