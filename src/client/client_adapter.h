@@ -75,7 +75,7 @@ bool client_pages_last(const struct client_inode *pages);
 #define CLIENT_PAGES_NS (900 * NS_PER_MS)
 void client_pages_give(struct client_inode *pages);
 /* A file for direct I/O has pages only if a program maps it. Call client_pages_read when a read is
- * for pages. client_is_paged: may the inode have pages beside such files? */
+ * for pages, by any file. client_is_paged: may programs use pages beside such files? */
 void client_pages_read(struct client_file *file);
 bool client_is_paged(const struct client_file *file);
 /* When did the last client_append end, if it said that more may follow? 0: none may follow. A

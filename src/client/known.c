@@ -46,6 +46,8 @@
  *     (accessed.c). Any recall ends that, and so does a new map: it may name another primary.
  * K10. A kernel drops old pages in the thread that opens, at any time after the answer. So further
  *     opens drop them, too, until one of these opens has returned, or the adapter has dropped them.
+ * K11. A direct write drops pages only while a file is open that can use them. So pages that were
+ *     read beside a direct writer count as old when the last such file is closed.
  *
  * With believe_ns (relaxed mounts) there are no leases: answers are used for that long. Commands
  * take none, either (client_options.brief): servers name those who have leases in their tables,

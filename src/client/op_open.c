@@ -125,7 +125,7 @@ static bool is_viewing(const struct client_file *file)
 
 void client_pages_read(struct client_file *file)
 {
-    if (file->use == CLIENT_USE_DIRECT)
+    if (file->inode->uses[CLIENT_USE_DIRECT] > 0)
         file->inode->held.paged = true;
 }
 
@@ -408,6 +408,10 @@ static may_yield int close_file(struct client_file *file, uint64_t deadline_ns)
         inode->uses[file->use]--;
     if (inode->files == 0)
         inode->held.pages = false;
+    if (inode->held.paged && inode->writing_files > 0 && !client_is_paged(file)) {
+        client_pages_forget(file->client, inode->ino); /* K11 in known.c */
+        inode->held.paged = false;
+    }
     if (inode->held.part_of == file) { /* an append by another file may have begun */
         held_set_part(inode, NULL);
         waitq_wake_all(&inode->held.wait);

@@ -137,6 +137,7 @@ static void writes_body(void)
 /* The appender has read the kernel's size before a question brings the true one. */
 static void append_body(void)
 {
+    fake.free_bytes = 1ull << 40; /* so writes are kept back */
     begin();
     kernel_create(0);
     other_mount_resizes(9000);
@@ -146,6 +147,7 @@ static void append_body(void)
         char bytes[8];
     } call = {{.fh = test.fh, .size = 8, .flags = O_APPEND}, "written"};
     kernel_send_as(FUSE_WRITE, test.ino, OTHERS, slice_of(&call, sizeof call));
+    fiber_sleep(10 * NS_PER_MS); /* else a notification of the write would bring the size */
     CHECK(kernel_ask_in_vain(FUSE_GETATTR_FH) == 9008);
 }
 
@@ -337,7 +339,7 @@ static void setters_body(void)
     CHECK(fuse_tail_has_writers(&test.front, test.ino));
 }
 
-/* T11, for a file without a row. */
+/* T11. No row knows that the kernel has a greater size. */
 static void writeback_body(void)
 {
     struct wire_attr attr;
@@ -347,6 +349,8 @@ static void writeback_body(void)
     other_mount_resizes(100);
     CHECK(client_getattr(test.front.client, &fake_cred, test.ino, &attr) == 0);
     displace();
+    fuse_note_size(&test.front,
+                   &attr); /* the answer to a chmod, which the kernel has yet to take */
     const struct {
         struct fuse_write_in in;
         char bytes[200];
@@ -472,6 +476,22 @@ static void forgotten_body(void)
     kernel_close();
     kernel_send(FUSE_FORGET, test.ino, &lookups, sizeof lookups);
     kernel_send(FUSE_OPEN, test.ino, &open, sizeof open);
+    CHECK(!test.keeps);
+}
+
+/* K11 in client/known.c. A reader comes and goes while a direct write may be on its way. */
+static void passing_reader_body(void)
+{
+    const struct fuse_open_in open = {.flags = O_RDONLY | O_NOATIME};
+    begin();
+    kernel_create(0);
+    kernel_reopen(O_WRONLY);
+    kernel_send(FUSE_OPEN, test.ino, &open, sizeof open);
+    kernel_reopen(open.flags);
+    CHECK(test.keeps);
+    const struct fuse_read_in read = {.fh = test.fh, .size = PAGE, .flags = open.flags};
+    kernel_send(FUSE_READ, test.ino, &read, sizeof read);
+    kernel_reopen(open.flags);
     CHECK(!test.keeps);
 }
 
@@ -606,6 +626,7 @@ static void reopens(void **state)
 {
     fake_play(23, reopen_body);
     fake_play(23, forgotten_body);
+    fake_play(23, passing_reader_body);
     fake_play(23, second_open_body);
     fake_play(23, crowd_body);
 }
