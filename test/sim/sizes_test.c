@@ -607,10 +607,10 @@ static void lost_hole_fiber(void *arg)
     CHECK(kernel_open(kernel, run->file.ino, program->mount ? O_RDONLY : O_RDWR, &program->file));
     if (punches || stores) {
         extend(program);
-        change(program, true);
         fiber_sleep_until(began_ns + (punches ? 1 : 2) * STEP_NS);
     }
     if (punches) {
+        change(program, true); /* so the kernel has the page */
         kernel_stall_drops(kernel, STEP_NS + START_NS / 2);
         punch(program);
     } else if (stores) {
