@@ -186,6 +186,32 @@ static void epochs_body(void)
     CHECK(keeps_pages(client, 1, 2, 1));
 }
 
+/* H24 in held_open.c. A reader's open waits, and the right to pages goes meanwhile. */
+static void no_right_body(void)
+{
+    struct client *client = fake_client(&options);
+    const uint64_t ino = client_file_ino(create(client, "f"));
+    struct client_cred cred = fake_cred;
+    struct client_file *reader;
+    uint64_t forgotten;
+    client_on_forget(client, note_forgotten, &forgotten);
+    cred.access = META_READS;
+    for (uint32_t round = 0; round < 3; round++) {
+        CHECK(client_open(client, &cred, ino, &reader) == 0);
+        if (round == 2)
+            CHECK(held_recall(reader->inode, &(struct wire_recall_req){.flags = RECALL_PAGES}) ==
+                  0);
+        client_file_use(reader, CLIENT_USE_READ);
+        CHECK(client_pages_same(reader) == (round == 1));
+        client_pages_renewed(reader);
+    }
+}
+
+static void reader_without_the_right_keeps_no_pages(void **state)
+{
+    fake_play(12, no_right_body);
+}
+
 static void many_files_keep_their_pages_until_they_change(void **state)
 {
     fake_play(12, epochs_body);
@@ -200,6 +226,7 @@ int main(void)
         cmocka_unit_test(attributes_go_with_the_lease),
         cmocka_unit_test(recall_of_pages_waits_for_no_write),
         cmocka_unit_test(request_beside_a_recall_of_pages_waits_for_no_turn),
+        cmocka_unit_test(reader_without_the_right_keeps_no_pages),
         cmocka_unit_test(many_files_keep_their_pages_until_they_change),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -64,12 +64,15 @@ void known_pages_carry_on(const struct client_inode *inode, uint64_t change)
 }
 
 /* Pages are read only while the file is open. So they are as new as the last open, if nothing has
- * changed since. Where programs may store into them, that is not enough (held_open.c). */
+ * changed since. That is not enough where programs may store into them (held_open.c). Nor is it for
+ * a reader without the right to pages: a recall may have passed while his open had no use yet. */
 bool client_pages_same(struct client_file *file)
 {
     const struct client_inode *inode = file->inode;
     struct row *row = row_find(file->client, inode->ino);
-    if (!is_current(row, inode) || (inode->mixed_files > 0 && !held_pages_last(inode))) {
+    const bool needs_right =
+        inode->mixed_files > 0 || (file->use == CLIENT_USE_READ && file->client->forget);
+    if (!is_current(row, inode) || (needs_right && !held_pages_last(inode))) {
         row = row ? row : row_new(file->client, inode->ino);
         row->change = inode->attr.change;
         row->life = inode->attr_life;
