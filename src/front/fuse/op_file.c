@@ -240,13 +240,15 @@ static bool leaves_pages(const struct client_file *file, const struct fuse_write
             client_file_beside(file, CLIENT_USE_WRITE) || client_is_paged(file));
 }
 
+/* An append makes the kernel's size grow at the end that it knows, too (T8 in tail.c). */
 static may_yield void drop_pages(struct fuse_request *request, const struct client_file *file,
                                  const struct fuse_write_in *in)
 {
     struct wire_attr attr;
     client_file_attr(file, &attr);
     uint64_t appended_at = attr.size - MIN(attr.size, (uint64_t)in->size);
-    fuse_forget_pages(request, attr.ino, in->flags & O_APPEND ? appended_at : in->offset, 0);
+    const uint64_t from = in->flags & O_APPEND ? MIN(appended_at, in->offset) : in->offset;
+    fuse_forget_pages(request, attr.ino, from, 0);
 }
 
 static may_yield int write_part(struct fuse_request *request, struct client_file *file,

@@ -155,6 +155,17 @@ static void append_body(void)
     CHECK(test.drops[1].what.len == 0);
 }
 
+/* A direct append from an old end. A writeback may have zeroed the page behind that end. */
+static void old_end_body(void)
+{
+    start(O_RDWR);
+    test.front.direct_maps = true;
+    const uint64_t fh = open_as(O_RDWR | O_APPEND).fh;
+    append(fh, 0, 2 * PAGE);
+    append(fh, PAGE - 1, 1);
+    CHECK(test.drop_count > 0 && !test.drops[0].after_reply && test.drops[0].what.off < PAGE);
+}
+
 /* Only the second part names the end that the client knows. So only the first one asks /proc. */
 static may_yield int append_part(void *context, uint32_t index)
 {
@@ -203,6 +214,7 @@ static void test_direct(void **state)
 static void test_append(void **state)
 {
     fake_play(20, append_body);
+    fake_play(20, old_end_body);
 }
 
 static void test_parts(void **state)
