@@ -463,6 +463,21 @@ static void reopen_body(void)
     CHECK(test.keeps);
 }
 
+/* The same for a file without a row. */
+static void rowless_body(void)
+{
+    const struct fuse_open_in open = {.flags = O_RDONLY};
+    begin();
+    kernel_create(0);
+    kernel_close();
+    other_mount_resizes(9000);
+    displace();
+    recall();
+    CHECK(kernel_ask_in_vain(0) == 0);
+    kernel_send(FUSE_OPEN, test.ino, &open, sizeof open);
+    CHECK(test.size == 9000);
+}
+
 /* What the mount knows of a file's pages goes with the kernel's inode. */
 static void forgotten_body(void)
 {
@@ -625,6 +640,7 @@ static void drops_go_around_parked_reads(void **state)
 static void reopens(void **state)
 {
     fake_play(23, reopen_body);
+    fake_play(23, rowless_body);
     fake_play(23, forgotten_body);
     fake_play(23, passing_reader_body);
     fake_play(23, second_open_body);

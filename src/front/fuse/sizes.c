@@ -47,7 +47,8 @@
  *     a sendfile or a mapping, which asks nothing.
  *
  * Crash. The next daemon has no rows of sizes, and other files may displace a row. The client then
- * says whether an open file may have been cut (K7 in client/known.c).
+ * says whether an open file may have been cut (K7 in client/known.c). The last daemon's
+ * notifications may have overtaken the first questions.
  *
  * Limits. That lseek may give the old end if its answer is dropped, and no visit is possible, or
  * /proc does not show the call. G7 gives up if its visit waits for the lock of the root.
@@ -360,7 +361,9 @@ bool fuse_tell_size(struct fuse_request *request, const struct wire_attr *attr)
     const bool known = size->ino == attr->ino, grown = known && attr->size > size->size;
     const bool news = !known || grown || is_under_way(size);
     const bool cut = fuse_is_cut(request->front, attr);
-    const bool overtaken = forgot_ns + ASKED_NS >= request->begun_ns;
+    const uint64_t resumed_ns = request->front->resumed_ns;
+    const bool overtaken = forgot_ns + ASKED_NS >= request->begun_ns ||
+                           (resumed_ns != 0 && request->begun_ns < resumed_ns + ANSWER_LATE_NS);
     const bool taken = !overtaken && !is_written(request->front, attr->ino) &&
                        !client_has_grown(request->front->client, attr->ino);
     const bool has_rights = known ? size->rights == rights_of(attr) : taken;
@@ -368,7 +371,7 @@ bool fuse_tell_size(struct fuse_request *request, const struct wire_attr *attr)
                                                 .size = attr->size,
                                                 .grown_ns = news ? env_now_ns() : 0,
                                                 .rights = has_rights ? rights_of(attr) : 0,
-                                                .missed = grown || (known && size->missed),
+                                                .missed = grown || (known ? size->missed : !taken),
                                                 .cut = cut});
     const bool stored = tell_growth(request, attr, grown, known);
     if (stored && known)
