@@ -101,6 +101,7 @@ static void writes_body(void)
 {
     begin();
     kernel_create(0); /* a mount that is alone pays nothing */
+    test.thread = NO_PROCESS;
     for (uint64_t at = 0; at <= 10000; at += 5000) {
         kernel_write(at);
         (void)kernel_ask_in_vain(FUSE_GETATTR_FH);
@@ -110,6 +111,7 @@ static void writes_body(void)
     kernel_reopen(O_RDWR);
     (void)kernel_ask_in_vain(FUSE_GETATTR_FH);
     CHECK(test.stores == 0 && test.visits == 0);
+    test.thread = 0;
 
     other_mount_resizes(20000);
     CHECK(kernel_ask_in_vain(FUSE_GETATTR_FH) == 20000);
@@ -400,6 +402,7 @@ static uint64_t size_after(uint32_t thread, uint32_t opcode, struct slice in)
         char bytes[8];
     } call = {{.fh = test.fh, .offset = test.size, .size = 8}, "written"};
     thread_send(NO_PROCESS, FUSE_WRITE, slice_of(&call, sizeof call));
+    fiber_sleep(10 * NS_PER_MS); /* else a notification of the write would bring the size */
     thread_send(thread, opcode, in);
     const uint64_t size = test.size;
     test.size = call.in.offset + 8;
@@ -415,7 +418,9 @@ static void shown_body(void)
     (void)size_after(NO_PROCESS, FUSE_GETATTR, slice_of(&stat, sizeof stat));
     CHECK(test.stores == 0); /* the writer's own next call pays nothing */
     CHECK(size_after(NO_PROCESS + 1, FUSE_GETATTR, slice_of(&stat, sizeof stat)) == 16);
-    CHECK(size_after(NO_PROCESS + 1, FUSE_READ, slice_of(&read, sizeof read)) == 24);
+    const struct fuse_getattr_in for_read = {.getattr_flags = FUSE_GETATTR_FH, .fh = test.fh};
+    CHECK(size_after(NO_PROCESS + 1, FUSE_GETATTR, slice_of(&for_read, sizeof for_read)) == 24);
+    CHECK(size_after(NO_PROCESS + 1, FUSE_READ, slice_of(&read, sizeof read)) == 32);
 }
 
 static void recall_in_drop(void)

@@ -27,6 +27,7 @@ static struct {
     uint64_t size;    /* of the kernel's inode */
     uint64_t version; /* each notification raises it */
     uint32_t stores;
+    uint32_t thread;  /* who asks; 0: it is not known */
     uint64_t fh;      /* of the file that was made last */
     uint64_t answer;  /* the size that GETATTR was told last */
     uint32_t opcode;  /* of the request that is served */
@@ -132,7 +133,8 @@ static void displace(void)
 
 static void kernel_send_as(uint32_t opcode, uint64_t node, uint64_t unique, struct slice in)
 {
-    const struct fuse_in_header head = {.opcode = opcode, .unique = unique, .nodeid = node};
+    const struct fuse_in_header head = {
+        .opcode = opcode, .unique = unique, .nodeid = node, .pid = test.thread};
     struct fuse_request request = test_request(&test.front, &test.device);
     CHECK(test_serve(&request, head, in, (struct slice){0}, NULL));
 }

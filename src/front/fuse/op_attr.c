@@ -68,8 +68,7 @@ static may_yield void tell_attr(struct fuse_request *request, bool by_file,
         (void)fuse_tell_size(request, attr); /* no check of rights asks so */
     else
         fuse_tell_size_and_rights(request, attr);
-    if (!by_file)
-        fuse_growth_show(request, attr->size);
+    fuse_growth_show(request, attr->size);
 }
 
 /* T1 and T6 in tail.c. Who had the lock before may have changed the file, and others may cut it
