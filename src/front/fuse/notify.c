@@ -18,7 +18,7 @@
  * recall, and the recall for a drop. But such pages have no bytes yet, and will get new ones. So a
  * drop counts as done when the pages around them are gone. It goes on by itself later.
  * A READ that parks wakes the drops of its file. Its lease may come soon, so a drop waits for
- * PARKED_NS before it goes around it.
+ * PARKED_NS before it goes around it. The last page of a write may be parked, too (through.c).
  *
  * No notification is meant for a size. So the kernel is told to store the file's last byte into a
  * page (FUSE_NOTIFY_STORE). It notes that the file is so long, and then finds that there is no byte

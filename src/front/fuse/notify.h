@@ -25,7 +25,7 @@ may_yield void fuse_drop_attr(struct fuse_front *front, uint64_t ino);
 may_yield must_check int fuse_drop_pages(struct fuse_front *front, uint64_t ino);
 /* The same for the pages that have bytes of from..to; from < to. */
 may_yield void fuse_drop_range(struct fuse_front *front, uint64_t ino, uint64_t from, uint64_t to);
-/* A READ of pages may wait for a lease now. Drops go around it until its caller clears parked. */
+/* A request with locked pages may wait for a lease now. Drops go around it while it is parked. */
 void fuse_read_parks(struct fuse_front *front, struct fuse_passage *read);
 /* Drop all pages, without fuse_push_size. Answers about the inode wait meanwhile. */
 may_yield void fuse_clear_pages(struct fuse_request *request, uint64_t ino);
