@@ -390,6 +390,8 @@ static void second_try_body(void)
     (void)fuse_change_ends(&request, &from, &to, -ERR_CROSSED);
     fuse_change_begins(&request, &to, &from);
     CHECK(request.cred.yields); /* that is another call */
+    const struct fuse_write_in writeback = {.write_flags = FUSE_WRITE_CACHE};
+    CHECK(serve(FUSE_WRITE, 10, slice_of(&writeback, sizeof writeback), NULL) == -EBADF);
     fuse_change_begins(&request, &from_now, &to_now);
     CHECK(!request.cred.yields);
 }

@@ -94,17 +94,6 @@ bool fuse_may_be_background(const struct fuse_request *request)
     return opcode == FUSE_READ || opcode == FUSE_WRITE || fuse_is_release(opcode);
 }
 
-/* Ask before its arguments are taken. */
-static bool is_writeback(const struct fuse_request *request)
-{
-    struct reader args = request->args;
-    struct fuse_write_in in;
-    if (request->head.opcode != FUSE_WRITE)
-        return false;
-    reader_copy(&args, &in, sizeof in);
-    return reader_ok(&args) && (in.write_flags & FUSE_WRITE_CACHE);
-}
-
 bool fuse_is_of_df(const struct fuse_request *request)
 {
     const uint32_t opcode = request->head.opcode;
@@ -180,7 +169,6 @@ void fuse_patience_begin(struct fuse_request *request)
     struct fuse_front *front = request->front;
     const struct client_options *options = client_options_of(front->client);
     struct keep_request *kept = request->answer ? fuse_keep_row(request->buf) : NULL;
-    request->writes_back = is_writeback(request);
     request->since_ns = kept && kept->since_ns ? kept->since_ns : first_ns(request);
     if (kept) {
         kept->since_ns = request->since_ns;

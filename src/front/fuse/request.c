@@ -177,12 +177,24 @@ static void complete_cred(struct fuse_request *request)
     request->cred.group_count = fuse_caller_groups(request, request->groups);
 }
 
+/* Ask before its arguments are taken. */
+static bool is_writeback(const struct fuse_request *request)
+{
+    struct reader args = request->args;
+    struct fuse_write_in in;
+    if (request->head.opcode != FUSE_WRITE)
+        return false;
+    reader_copy(&args, &in, sizeof in);
+    return reader_ok(&args) && (in.write_flags & FUSE_WRITE_CACHE);
+}
+
 void fuse_request_serve(struct fuse_request *request)
 {
     const struct fuse_row *row = fuse_row(request->head.opcode);
     bool asks = row && row->kind != FUSE_SILENT;
     struct share_touches touches;
     if (asks) {
+        request->writes_back = is_writeback(request);
         fuse_moved_sees(request);
         complete_cred(request);
         fuse_patience_begin(request);
