@@ -227,12 +227,14 @@ static may_yield int64_t invalidate(struct fuse_front *front, struct fuse_device
     };
     struct iovec parts[2] = {{&head, sizeof head}, {&what, sizeof what}};
     uint64_t *forgot_ns = forgetting_begins(front, ino);
+    uint32_t *forgets = &front->forgets[hash_u64(ino) % FUSE_NAMED];
     const uint64_t began_ns = env_now_ns();
+    ++*forgets;
     if (from < 0)
         fuse_answers_dropped(front, ino);
     int64_t sent = from < 0 ? device->writev(device, parts, 2) : device->notify(device, parts, 2);
     note_failure(ino, sent);
-    *forgot_ns = env_now_ns();
+    *forgot_ns = --*forgets > 0 ? MAX(*forgot_ns, env_now_ns()) : env_now_ns();
     if (sent >= 0 && from == 0 && bytes == 0 && client_is_mixed(front->client, ino))
         fuse_through_settle(front, ino, began_ns);
     return sent;

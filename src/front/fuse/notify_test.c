@@ -4,6 +4,7 @@
  * pages that a writer with an old size has zeroed (tail.c).
  * Method: the device of notify_test_util.h. /proc tells nothing of the callers here;
  * test/system/late_writer.py has real ones. */
+#include "base/hash.h"
 #include "front/fuse/notify_test_util.h"
 
 static void recall(void)
@@ -594,6 +595,8 @@ static void park_reads(uint64_t read_ns)
         fiber_spawn("read", read_page, &pages[i]);
     recall();
     CHECK(test.pages == (1u << 2 | 1u << 5) && test.locked_pages == test.pages);
+    fuse_drop_attr(&test.front, test.ino); /* it ends first, so the other one still counts */
+    CHECK(test.front.forgot_ns[hash_u64(test.ino) % FUSE_NAMED] > env_now_ns());
     fake.faults[RPC_GROW].count = 0;
     fiber_sleep(2 * NS_PER_S);
     CHECK(test.locked_pages == 0 && test.others_error == 0);
