@@ -64,8 +64,8 @@ void known_pages_carry_on(const struct client_inode *inode, uint64_t change)
 }
 
 /* Pages are read only while the file is open. So they are as new as the last open, if nothing has
- * changed since. That is not enough where programs may store into them (held_open.c). Nor is it for
- * a reader without the right to pages: a recall may have passed while his open had no use yet. */
+ * changed since. That is not enough where programs may store into them (held_open.c). A reader also
+ * needs the right to pages. A recall drops none while his open waits before client_file_use. */
 bool client_pages_same(struct client_file *file)
 {
     const struct client_inode *inode = file->inode;

@@ -95,7 +95,7 @@ struct fuse_front {
     struct fuse_threads *threads;            /* in the kept memory */
     uint64_t named_ns[FUSE_NAMED];           /* see fuse_named_ns */
     uint64_t forgot_ns[FUSE_NAMED];          /* by inode: when the kernel forgot something, */
-    uint32_t forgets[FUSE_NAMED];            /* and such notifications that are under way */
+    uint32_t forgets[FUSE_NAMED];            /* and how many such notifications go on */
     struct fuse_size sizes[FUSE_NAMED];      /* by inode */
     uint64_t sizes_set;                      /* how often a row of them was */
     struct fuse_late lates[FUSE_WAITED];     /* by inode */

@@ -473,7 +473,8 @@ void fuse_moved_sees(const struct fuse_request *request)
 {
     const uint32_t opcode = request->head.opcode;
     struct fuse_try *try = try_place(request);
-    if (request->writes_back) /* no call of the thread: it may drop pages for an answer */
+    /* A thread may write pages back when it takes an answer. It is still in the same call then. */
+    if (request->writes_back)
         return;
     give_way(request);
     await_between_tries(request);

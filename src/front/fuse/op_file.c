@@ -240,7 +240,8 @@ static bool leaves_pages(const struct client_file *file, const struct fuse_write
             client_file_beside(file, CLIENT_USE_WRITE) || client_is_paged(file));
 }
 
-/* An append makes the kernel's size grow at the end that it knows, too (T8 in tail.c). */
+/* The kernel counts an append from its own end. A writeback may have zeroed other mounts' bytes
+ * there, so the drop begins at that end (T8 in tail.c). */
 static may_yield void drop_pages(struct fuse_request *request, const struct client_file *file,
                                  const struct fuse_write_in *in)
 {

@@ -37,8 +37,8 @@
  * G5. While a growth is under way, no answer shows it before the kernel has that size. A program
  *     would map what stat(2) has told, and get SIGBUS. And a writeback zeroes the last page behind
  *     the kernel's size, though a READ has just brought bytes there. That READ has the page locked,
- *     so no old one is in the way of the growth. The question of a read counts, too: a direct read
- *     or another mount may have shown the new bytes already.
+ *     so no old one is in the way of the growth. The GETATTR before a read sends the size, too. A
+ *     direct read or another mount may have shown the new bytes already.
  * G6. A growth drops the old pages before it sends its size. Nothing else sends a size meanwhile,
  *     except a READ of G5 and a verb that has the inode's lock.
  * G7. A new row does not know what the kernel had before, and its answer may be dropped. So a visit
