@@ -360,7 +360,8 @@ int mount_serve(const struct mount_serve *serve)
     if (result == -ERR_WRONG_VERSION)
         return EX_CONFIG;
     if (result == 0)
-        result = serving.notifier = fuse_notifier_start(serve->path, &serving.notifier_pid);
+        result = serving.notifier =
+            fuse_notifier_start(serving.keep, serve->path, &serving.notifier_pid);
     if (result >= 0)
         serving.kept = fuse_keep_client(serving.keep);
     if (result >= 0 && serving.options.cache_dir) {

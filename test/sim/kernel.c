@@ -120,7 +120,7 @@ static uint64_t end_ns(uint64_t valid_s, uint32_t valid_ns)
 
 /* asked: the version when the daemon was asked; 0: the request has changed the inode. */
 static void learn_attr(struct kernel *kernel, const struct fuse_attr *attr, uint64_t until_ns,
-                       uint64_t asked)
+                       uint64_t asked, bool by_visit)
 {
     struct inode *inode = inode_take(kernel, attr->ino);
     if (asked && (inode->version > asked || inode->resizes)) /* N3 */
@@ -132,6 +132,8 @@ static void learn_attr(struct kernel *kernel, const struct fuse_attr *attr, uint
     inode->attr = *attr;
     inode_resize(kernel, inode, attr->size, "answer");
     inode->until_ns = until_ns;
+    if (resized && by_visit)
+        pages_visitor_stalls(kernel);
     if (resized)
         pages_zero(kernel, inode, attr->size, UINT64_MAX);
     if (resized || (changed && asked))
@@ -141,7 +143,8 @@ static void learn_attr(struct kernel *kernel, const struct fuse_attr *attr, uint
 static void learn_entry_attr(struct kernel *kernel, const struct fuse_entry_out *entry,
                              uint64_t asked)
 {
-    learn_attr(kernel, &entry->attr, end_ns(entry->attr_valid, entry->attr_valid_nsec), asked);
+    learn_attr(kernel, &entry->attr, end_ns(entry->attr_valid, entry->attr_valid_nsec), asked,
+               false);
 }
 
 static int forget_attr(void *context, uint64_t ino)
@@ -314,7 +317,7 @@ static int visit(void *context, struct slice name, struct slice attribute)
     const uint64_t asked = kernel->version;
     const int result = ask_name(kernel, &place, &entry);
     if (result == 0)
-        learn_entry_attr(kernel, &entry, asked);
+        learn_attr(kernel, &entry.attr, 0, asked, true);
     lock_give(&root->lock);
     if (result < 0)
         return -1;
@@ -337,7 +340,7 @@ static void visit_node(void *context, uint64_t node)
     if (ask_name(kernel, &(struct client_place){node, slice_of(".", 1)}, &entry) < 0)
         return;
     fiber_sleep(kernel->call_stall_ns);
-    learn_entry_attr(kernel, &entry, asked);
+    learn_attr(kernel, &entry.attr, 0, asked, true);
 }
 
 static void take_inode_lock(void *context, uint64_t ino)
@@ -373,7 +376,7 @@ int inode_refresh(struct kernel *kernel, uint64_t ino, const struct fuse_getattr
         return result;
     if (S_ISDIR(out.attr.mode))
         fiber_sleep(kernel->call_stall_ns);
-    learn_attr(kernel, &out.attr, end_ns(out.attr_valid, out.attr_valid_nsec), asked);
+    learn_attr(kernel, &out.attr, end_ns(out.attr_valid, out.attr_valid_nsec), asked, false);
     *ret_attr = out.attr;
     return 0;
 }
@@ -402,7 +405,7 @@ int kernel_setattr(struct kernel *kernel, uint64_t ino, uint32_t mode, uint64_t 
     lock_take(&inode->lock, true);
     int result = kernel_ask(&kernel->device, &question, &out, sizeof out);
     if (result >= 0)
-        learn_attr(kernel, &out.attr, end_ns(out.attr_valid, out.attr_valid_nsec), 0);
+        learn_attr(kernel, &out.attr, end_ns(out.attr_valid, out.attr_valid_nsec), 0, false);
     lock_give(&inode->lock);
     return MIN(result, 0);
 }
@@ -710,7 +713,8 @@ void kernel_kill_daemon(struct kernel *kernel)
 {
     sim_node_crash(kernel->device.daemon);
     kernel_device_orphan(&kernel->device);
-    munmap(kernel->memories[--kernel->memory_count], sizeof(struct keep_memory));
+    if (kernel->memory_count > 1) /* notifiers use the first mapping */
+        munmap(kernel->memories[--kernel->memory_count], sizeof(struct keep_memory));
     sim_node_restart(kernel->device.daemon);
 }
 
@@ -720,6 +724,8 @@ static struct fuse_front *front_new(struct kernel *kernel, struct client *client
     kernel->front = mem_zalloc(sizeof *kernel->front); /* lives as long as the daemon */
     fuse_front_init(kernel->front, client, &options);
     kernel->front->direct_maps = kernel->is_recent;
+    kernel->device.calls = kernel->kept_fd < 0 ? NULL : &kernel->memories[0]->calls;
+    kernel->device.life = kernel->keep->memory->client.life;
     return kernel->front;
 }
 

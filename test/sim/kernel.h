@@ -70,6 +70,8 @@ void kernel_stall_calls(struct kernel *kernel, uint64_t ns);
 void kernel_stall_drops(struct kernel *kernel, uint64_t ns);
 /* And for stores, before they set the size. */
 void kernel_stall_stores(struct kernel *kernel, uint64_t ns);
+/* And for visits that have changed the size, before they zero the rest of the last page. */
+void kernel_stall_visits(struct kernel *kernel, uint64_t ns);
 /* Write changed pages back, as the kernel's flusher does at any time. */
 may_yield int kernel_write_back(struct kernel_file *file);
 may_yield int kernel_close(struct kernel_file *file);

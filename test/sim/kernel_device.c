@@ -24,6 +24,8 @@ struct message {
     kernel_call_fn call; /* of kernel_call */
     struct waitq wait;   /* of the side that sent it */
     uint64_t unique;
+    struct fuse_call noted; /* what the notifier notes of it, */
+    struct fuse_call *row;  /* and where */
     bool is_answered;
     bool done;
     bool sleeps; /* a store has set its size, and waits for the page */
@@ -136,6 +138,20 @@ static void answer_fiber(void *arg)
     end_fiber(arg);
 }
 
+/* The notifier's part in front/fuse/stragglers.c. False: the call is not made. */
+static bool notifier_begins(struct message *message)
+{
+    struct fuse_calls *calls = message->device->calls;
+    kernel_dawdle(); /* a thread of its own does it */
+    return !calls || fuse_call_begin(calls, message->noted, &message->row) == 0;
+}
+
+static void notifier_ends(struct message *message)
+{
+    fuse_call_end(&message->row, message->noted.life);
+    reactor_spawn(sim_node_reactor(message->device->daemon), "fuse-notified", end_fiber, message);
+}
+
 static void asleep_fiber(void *arg)
 {
     struct message *message = arg;
@@ -148,6 +164,8 @@ static int store_do(struct message *message, const struct fuse_notify_store_out 
 {
     struct kernel_device *device = message->device;
     const int result = device->store_size(device->context, what);
+    if (result > 0 && !bytes)
+        fuse_call_end(&message->row, message->noted.life);
     if (result > 0)
         reactor_spawn(sim_node_reactor(device->daemon), "fuse-asleep", asleep_fiber, message);
     return result < 0 ? result : device->store(device->context, what, bytes);
@@ -180,9 +198,9 @@ static int notice_do(struct message *message)
 static void notice_fiber(void *arg)
 {
     struct message *message = arg;
-    kernel_dawdle(); /* a thread of its own does it */
-    message->result = notice_do(message);
-    reactor_spawn(sim_node_reactor(message->device->daemon), "fuse-notified", end_fiber, message);
+    if (notifier_begins(message))
+        message->result = notice_do(message);
+    notifier_ends(message);
 }
 
 /* Its answer has a size, and lacks the bytes: nobody looks at them. */
@@ -276,6 +294,7 @@ static int64_t device_store(struct fuse_device *base, const struct iovec *parts,
     struct message *message = message_new(device);
     for (int i = 0; i < count && parts[i].iov_base; i++)
         add(message, parts[i].iov_base, parts[i].iov_len);
+    message->noted = fuse_call_of(device->life, slice_of(message->data, message->bytes));
     reactor_spawn(sim_node_reactor(device->programs), "fuse-notice", notice_fiber, message);
     while (!message->done && !message->sleeps)
         (void)waitq_wait(&message->wait, 0);
@@ -296,17 +315,18 @@ static void visit_fiber(void *arg)
 {
     struct message *message = arg;
     const size_t name_bytes = strlen((const char *)message->data) + 1;
-    kernel_dawdle();
-    message->result =
-        message->device->visit(message->device->context, slice_of(message->data, name_bytes),
-                               slice_of(message->data + name_bytes, message->bytes - name_bytes));
-    reactor_spawn(sim_node_reactor(message->device->daemon), "fuse-visited", end_fiber, message);
+    if (notifier_begins(message))
+        message->result = message->device->visit(
+            message->device->context, slice_of(message->data, name_bytes),
+            slice_of(message->data + name_bytes, message->bytes - name_bytes));
+    notifier_ends(message);
 }
 
-static int visit_name(struct fuse_device *base, const char *name, const char *attribute)
+static int visit_name(struct kernel_device *device, const char *name, const char *attribute,
+                      struct fuse_call noted)
 {
-    struct kernel_device *device = container_of(base, struct kernel_device, base);
     struct message *message = message_new(device);
+    message->noted = noted;
     add(message, name, strlen(name) + 1);
     add(message, attribute, attribute ? strlen(attribute) + 1 : 0);
     reactor_spawn(sim_node_reactor(device->programs), "fuse-visitor", visit_fiber, message);
@@ -321,14 +341,16 @@ static void call_fiber(void *arg)
     struct message *message = arg;
     uint64_t node;
     memcpy(&node, message->data, sizeof node);
-    kernel_dawdle();
-    message->call(message->device->context, node);
-    reactor_spawn(sim_node_reactor(message->device->daemon), "fuse-visited", end_fiber, message);
+    if (notifier_begins(message))
+        message->call(message->device->context, node);
+    notifier_ends(message);
 }
 
-void kernel_call(struct kernel_device *device, kernel_call_fn call, uint64_t node)
+static void call_noted(struct kernel_device *device, kernel_call_fn call, uint64_t node,
+                       struct fuse_call noted)
 {
     struct message *message = message_new(device);
+    message->noted = noted;
     message->call = call;
     add(message, &node, sizeof node);
     reactor_spawn(sim_node_reactor(device->programs), "fuse-visitor", call_fiber, message);
@@ -336,13 +358,20 @@ void kernel_call(struct kernel_device *device, kernel_call_fn call, uint64_t nod
     message_free(message);
 }
 
+void kernel_call(struct kernel_device *device, kernel_call_fn call, uint64_t node)
+{
+    call_noted(device, call, node, (struct fuse_call){0});
+}
+
 /* Files are found by their names, as without CAP_DAC_READ_SEARCH. */
 static int64_t device_visit(struct fuse_device *base, const struct fuse_errand *errand)
 {
     struct kernel_device *device = container_of(base, struct kernel_device, base);
+    const struct fuse_call noted = {device->life, errand->brings_size ? errand->node : 0,
+                                    FUSE_CHANGES_PAGES};
     if (errand->name)
-        return visit_name(base, errand->name, errand->attribute);
-    kernel_call(device, device->visit_node, errand->handle);
+        return visit_name(device, errand->name, errand->attribute, noted);
+    call_noted(device, device->visit_node, errand->handle, noted);
     return -1;
 }
 

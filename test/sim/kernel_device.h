@@ -6,6 +6,7 @@
 
 #include "env/sim.h"
 #include "front/fuse/fuse_internal.h"
+#include "front/fuse/stragglers.h"
 
 enum { KERNEL_MESSAGE_BYTES = 2 * 4096 + 256 };
 
@@ -17,7 +18,9 @@ struct kernel_device {
     struct list unread;   /* those that the daemon has not read */
     struct waitq reader;  /* of the daemon */
     uint64_t last_unique;
-    uint64_t notices; /* that the daemon has sent */
+    uint64_t notices;         /* that the daemon has sent */
+    struct fuse_calls *calls; /* as the notifier sees them; NULL: there is no keeper */
+    uint64_t life;            /* of the present daemon */
     int (*forget_attr)(void *context, uint64_t ino);
     may_yield int (*forget_name)(void *context, uint64_t dir, struct slice name);
     may_yield int (*forget_pages)(void *context, const struct fuse_notify_inval_inode_out *what);

@@ -54,6 +54,7 @@ struct kernel {
     uint64_t drop_stall_ns;
     uint64_t store_stall_ns;
     uint64_t call_stall_ns;
+    uint64_t visit_stall_ns;
 };
 
 may_yield void lock_take(struct lock *lock, bool alone);
@@ -73,6 +74,8 @@ may_yield int inode_refresh(struct kernel *kernel, uint64_t ino, const struct fu
 may_yield void pages_drop(struct kernel *kernel, struct inode *inode, uint64_t from, uint64_t to);
 /* Zero from..to in the pages. Those that lie within it are thrown away, also dirty ones. */
 may_yield void pages_zero(struct kernel *kernel, struct inode *inode, uint64_t from, uint64_t to);
+/* A visit has changed the size, and has yet to zero the last page. */
+may_yield void pages_visitor_stalls(const struct kernel *kernel);
 /* Set the device's hooks for pages. */
 void pages_serve(struct kernel_device *device);
 /* All pages and open files. */

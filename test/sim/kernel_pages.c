@@ -32,7 +32,7 @@
  * P13. A READ may also be for the next page, if that is not there.
  *
  * Not here. A fault of Linux: who has taken an answer with another size may stand still before he
- * zeroes the rest of the last page (test/kernel shows it). */
+ * zeroes the rest of the last page (test/kernel shows it). Only visits do so here. */
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
@@ -279,6 +279,14 @@ void pages_zero(struct kernel *kernel, struct inode *inode, uint64_t from, uint6
     }
 }
 
+void pages_visitor_stalls(const struct kernel *kernel)
+{
+    if (kernel->visit_stall_ns)
+        fiber_sleep(kernel->visit_stall_ns);
+    if (kernel->is_recent)
+        stall();
+}
+
 static int pages_write_back(struct kernel_file *file, uint64_t from, uint64_t to)
 {
     int result = 0;
@@ -428,6 +436,11 @@ void kernel_stall_drops(struct kernel *kernel, uint64_t ns)
 void kernel_stall_stores(struct kernel *kernel, uint64_t ns)
 {
     kernel->store_stall_ns = ns;
+}
+
+void kernel_stall_visits(struct kernel *kernel, uint64_t ns)
+{
+    kernel->visit_stall_ns = ns;
 }
 
 int kernel_write_back(struct kernel_file *file)

@@ -51,8 +51,8 @@ claudefs_sim = executable('claudefs_sim', files('main.c'), include_directories: 
   link_with: [world_lib, front_fuse_lib] + sim_libs, dependencies: [isal, xxhash])
 test('sim-lease', executable('lease_test', files('lease_test.c'), include_directories: inc,
   link_with: [world_lib, front_fuse_lib] + sim_libs, dependencies: [scenes, isal, xxhash]), suite: 'unit', timeout: 120)
-foreach name : ['pages', 'sizes']
-  test('sim-' + name, executable(name + '_test', files(name + '_test.c'), include_directories: inc,
+foreach name, more : {'pages': [], 'sizes': ['sizes_scenes.c']}
+  test('sim-' + name, executable(name + '_test', files(name + '_test.c', more), include_directories: inc,
     link_with: [world_lib, front_fuse_lib] + sim_libs, dependencies: [scenes, isal, xxhash]), suite: 'unit', timeout: 120)
 endforeach
 test('sim-linear', executable('linear_test', files('linear_test.c'), include_directories: inc,

@@ -6,8 +6,8 @@
  * mapping, add room by ftruncate and fallocate, make holes, and cut off the last cells. Only its
  * owner changes a cell, so a reader knows the oldest stamp that it may get. At the end the file is
  * read anew. A program asks for the size before it loads through a mapping (docs/limits.md). The
- * first files have a fixed scene. Later ones also get direct reads, appends, loads just after an
- * open, and calls whose answers have a size. Daemons are killed beside the last ones.
+ * first files have a fixed scene (sizes_scenes.c). Later ones also get direct reads, appends, loads
+ * just after an open, and calls whose answers have a size. Daemons are killed beside the last ones.
  * Virtual time; arguments: seeds. CFS_LOG=debug shows each call, and what the kernels do. */
 #include <errno.h>
 #include <fcntl.h>
@@ -16,81 +16,14 @@
 #include <sys/stat.h>
 
 #include "base/log.h"
-#include "base/random.h"
-#include "cell.h"
-#include "cluster.h"
-#include "kernel.h"
+#include "sizes_run.h"
 
-enum { SEEDS = 4, NODES = 3, MOUNTS = 3, PROGRAMS = 3 * MOUNTS, FILES = 50 };
-enum { OLD_FILES = 30 };  /* the others meet a recent kernel, the first in a scene */
-enum { CALM_FILES = 40 }; /* the others meet kills of daemons, the first in a scene */
-enum { CELLS = KERNEL_PAGES * KERNEL_PAGE_BYTES / CELL_BYTES, NEAR = 4, CUTS = 8, NONE = CELLS };
+enum { SEEDS = 4, NODES = 3, FILES = CALM_FILES + KILL_SCENES + 9 };
+enum { NEAR = 4, CUTS = 8 };
 enum { NO_PROCESS = 1 << 30 };     /* numbers of threads: the daemon finds none of them in /proc */
-enum { ADDERS = 4 };               /* scenes: by either call, with the write lease and without */
-enum { PUNCHERS = ADDERS + 4 };    /* holes: by either open, in the inode and in an object */
-enum { WRITERS = PUNCHERS + 1 };   /* a cut beside a write */
-enum { SCENES = WRITERS + 1 };     /* a slow writeback */
 #define STUCK_NS (4 * NS_PER_S)    /* below ENDED_NS of latch.c */
 #define SHORT_NS (50 * NS_PER_MS)  /* short_read.c may give up then */
 #define KILL_NS  (400 * NS_PER_MS) /* between two kills, at most */
-#define START_NS (40 * NS_PER_MS)  /* of the next daemon; no notification stalls so long */
-#define STEP_NS  (400 * NS_PER_MS)
-
-struct cell {
-    uint32_t begun; /* stamps */
-    uint32_t ended;
-    uint32_t gone; /* this stamp and older ones were cut off */
-    uint32_t cuts; /* and holes; odd while one is under way */
-};
-
-/* In cells. */
-struct file {
-    uint64_t ino;
-    struct cell cells[CELLS];
-    uint32_t next;
-    uint32_t reach;          /* no call that has begun makes it longer */
-    bool truncates;          /* nobody may go further meanwhile: it would be cut off */
-    bool has_more;           /* than reach, perhaps: a fallocate has overtaken a cut */
-    bool adds;               /* programs call ftruncate and fallocate */
-    uint32_t cuts;           /* that programs may still make */
-    uint32_t calls_per_open; /* on average */
-    uint32_t gaps;           /* calls that have begun to make it longer, or a hole */
-    uint32_t extends;        /* under way */
-    uint32_t fallocates;     /* under way. One may add again what a cut has taken. */
-};
-
-struct program {
-    struct run *run;
-    uint32_t mount;
-    uint32_t thread;
-    uint32_t flags;
-    uint32_t own; /* the cell that it has written last */
-    struct kernel_file *file;
-    bool is_linked; /* it has a name in run->links */
-    bool done;
-};
-
-struct run {
-    struct cluster cluster;
-    struct random random;
-    struct sim_node *daemons[MOUNTS];
-    struct sim_node *hosts[MOUNTS]; /* of programs */
-    struct kernel *kernels[MOUNTS];
-    struct client *clients[MOUNTS];
-    bool is_replaced[MOUNTS]; /* the next daemon does not serve yet */
-    uint32_t kills;
-    struct program programs[PROGRAMS];
-    struct file file;
-    uint64_t links; /* a directory */
-    uint32_t files;
-    uint32_t last_stamp;
-    uint32_t reads;
-    uint32_t additions;
-    uint32_t cuts;
-    uint64_t longest_ns; /* of a call */
-    const char *failed;
-    int error;
-};
 
 static uint32_t below(struct run *run, uint64_t bound)
 {
@@ -117,7 +50,7 @@ static bool is_recent(const struct run *run)
 
 static bool has_kills(const struct run *run)
 {
-    return run->files > CALM_FILES + 1;
+    return run->files > CALM_FILES + KILL_SCENES;
 }
 
 static may_yield void reopen(struct program *program)
@@ -127,7 +60,7 @@ static may_yield void reopen(struct program *program)
     CHECK(kernel_open(run->kernels[program->mount], run->file.ino, program->flags, &program->file));
 }
 
-static may_yield void look(struct program *program, uint32_t index, bool maps)
+void sizes_look(struct program *program, uint32_t index, bool maps)
 {
     struct run *run = program->run;
     const struct cell *cell = &run->file.cells[index];
@@ -165,7 +98,7 @@ static may_yield void look(struct program *program, uint32_t index, bool maps)
     run->reads++;
 }
 
-static may_yield void change(struct program *program, bool maps)
+void sizes_change(struct program *program, bool maps)
 {
     struct run *run = program->run;
     struct cell *cell = &run->file.cells[program->own];
@@ -179,8 +112,7 @@ static may_yield void change(struct program *program, bool maps)
     cell->ended = cell->begun;
 }
 
-/* Its owner leaves the cell. */
-static may_yield void punch(struct program *program)
+void sizes_punch(struct program *program)
 {
     struct run *run = program->run;
     struct cell *cell = &run->file.cells[program->own];
@@ -194,7 +126,7 @@ static may_yield void punch(struct program *program)
     *cell = (struct cell){.gone = run->last_stamp, .cuts = cell->cuts + 1};
 }
 
-static may_yield void extend(struct program *program)
+void sizes_extend(struct program *program)
 {
     struct run *run = program->run;
     struct file *file = &run->file;
@@ -208,14 +140,14 @@ static may_yield void extend(struct program *program)
     file->reach = MAX(file->reach, file->next);
     file->extends++;
     file->truncates |= appends; /* nobody else moves the end meanwhile */
-    change(program, false);
+    sizes_change(program, false);
     file->truncates &= !appends;
     file->extends--;
     if (appends) /* the kernel has counted from the end that it knew */
         CHECK(kernel_getattr(run->kernels[program->mount], file->ino, &(struct fuse_attr){0}));
 }
 
-static may_yield void add_room(struct program *program, bool truncates)
+void sizes_add_room(struct program *program, bool truncates)
 {
     struct run *run = program->run;
     struct file *file = &run->file;
@@ -236,17 +168,11 @@ static may_yield void add_room(struct program *program, bool truncates)
     file->truncates = false;
 }
 
-/* Only cells that nobody is changing. Their owners leave them. */
-static may_yield void cut(struct program *program)
+void sizes_cut(struct program *program, uint32_t kept)
 {
     struct run *run = program->run;
     struct file *file = &run->file;
     const uint32_t end = file->next;
-    uint32_t kept = end;
-    if (file->truncates || file->cuts == 0)
-        return;
-    for (uint32_t most = below(run, 2 * NEAR); most > 0 && kept > 0; most--)
-        kept -= file->cells[kept - 1].begun == file->cells[kept - 1].ended;
     for (uint32_t i = 0; i < PROGRAMS; i++)
         run->programs[i].own = run->programs[i].own < kept ? run->programs[i].own : NONE;
     for (uint32_t i = kept; i < end; i++)
@@ -260,6 +186,17 @@ static may_yield void cut(struct program *program)
         file->cells[i] = (struct cell){.gone = run->last_stamp, .cuts = file->cells[i].cuts + 1};
     file->truncates = false;
     run->cuts++;
+}
+
+static may_yield void cut(struct program *program)
+{
+    const struct file *file = &program->run->file;
+    uint32_t kept = file->next;
+    if (file->truncates || file->cuts == 0)
+        return;
+    for (uint32_t most = below(program->run, 2 * NEAR); most > 0 && kept > 0; most--)
+        kept -= file->cells[kept - 1].begun == file->cells[kept - 1].ended;
+    sizes_cut(program, kept);
 }
 
 /* The file has so many cells for sure. */
@@ -339,17 +276,17 @@ static may_yield void call(struct program *program)
     const uint32_t mode = program->flags & O_ACCMODE;
     const bool writes = mode != O_RDONLY;
     if (writes && choice == 0)
-        extend(program);
+        sizes_extend(program);
     else if (writes && choice == 1 && run->file.cuts > 0 && below(run, 4) == 0)
         cut(program);
     else if (writes && choice == 1 && run->file.adds)
-        add_room(program, below(run, 2));
+        sizes_add_room(program, below(run, 2));
     else if (writes && choice == 2 && run->files % 2 && program->own != NONE && below(run, 4) == 0)
-        punch(program);
+        sizes_punch(program);
     else if (mode == O_RDWR && choice < 5 && program->own != NONE)
-        change(program, true);
+        sizes_change(program, true);
     else if (mode != O_WRONLY && next >= back)
-        look(program, next - back, below(run, 2));
+        sizes_look(program, next - back, below(run, 2));
 }
 
 /* ---- daemons -------------------------------------------------------------------------------- */
@@ -362,7 +299,7 @@ static void daemon_fiber(void *arg)
     struct map_client *map;
     const bool resumes = run->is_replaced[program->mount];
     if (resumes)
-        fiber_sleep(START_NS);
+        fiber_sleep(has_kills(run) ? below(run, START_NS) : START_NS);
     const struct client_options options = {.kept = kernel_keep(kernel)};
     struct client *client = cluster_client_as(&run->cluster, &options, &map);
     run->clients[program->mount] = client;
@@ -376,7 +313,7 @@ static void daemon_fiber(void *arg)
     program->done = true;
 }
 
-static void kill_daemon(struct run *run, uint32_t mount)
+void sizes_kill_daemon(struct run *run, uint32_t mount)
 {
     if (run->is_replaced[mount])
         return;
@@ -396,7 +333,7 @@ static void killer_fiber(void *arg)
         fiber_sleep(below(run, KILL_NS));
         if (run->files != files || run->file.next == CELLS)
             return;
-        kill_daemon(run, below(run, MOUNTS));
+        sizes_kill_daemon(run, below(run, MOUNTS));
     }
 }
 
@@ -429,212 +366,6 @@ static void program_fiber(void *arg)
     program->done = true;
 }
 
-/* A call that adds room stands still after its answer. Another mount writes into that room, and a
- * second program here stores into the page. */
-static void late_adder_fiber(void *arg)
-{
-    struct program *program = arg;
-    struct run *run = program->run;
-    struct kernel *kernel = run->kernels[program->mount];
-    const bool adds = program == &run->programs[0], stores = program == &run->programs[MOUNTS];
-    const bool writes = program == &run->programs[1], leased = run->files % 4 < 2;
-    fiber_set_work(&program->thread);
-    CHECK(kernel_open(kernel, run->file.ino, program->mount ? O_WRONLY : O_RDWR, &program->file));
-    const uint64_t began_ns = env_now_ns();
-    for (uint32_t step = 1; step <= 6 && !run->failed; step++) {
-        fiber_sleep_until(began_ns + step * STEP_NS);
-        if (step == 1 ? stores : writes && (step == 4 || (step == 2 && !leased)))
-            extend(program);
-        if (step == 5 && stores)
-            change(program, true);
-        if (step == 3 && adds) {
-            kernel_stall_calls(kernel, 4 * STEP_NS);
-            add_room(program, run->files % 2);
-            kernel_stall_calls(kernel, 0);
-        }
-    }
-    fiber_sleep_until(began_ns + 10 * STEP_NS);
-    CHECK(run->failed ? 0 : kernel_close(program->file));
-    program->done = true;
-}
-
-/* A call that makes a hole stands still after its answer. Another mount writes into the hole, and a
- * second program here reads it all the time. */
-static void late_puncher_fiber(void *arg)
-{
-    struct program *program = arg;
-    struct run *run = program->run;
-    struct kernel *kernel = run->kernels[program->mount];
-    const bool punches = program == &run->programs[0], writes = program == &run->programs[1];
-    const uint32_t flags = writes           ? O_WRONLY
-                           : !punches       ? O_RDONLY
-                           : run->files % 2 ? O_WRONLY
-                                            : O_RDWR;
-    fiber_set_work(&program->thread);
-    CHECK(kernel_open(kernel, run->file.ino, flags, &program->file));
-    const uint64_t began_ns = env_now_ns();
-    program->own = punches ? (run->files % 4 < 2 ? 1 : CELLS - 1) : 0;
-    if (punches) {
-        change(program, false);
-        fiber_sleep_until(began_ns + STEP_NS);
-        kernel_stall_calls(kernel, 4 * STEP_NS);
-        CHECK(kernel_punch(program->file, 0, CELL_BYTES));
-        kernel_stall_calls(kernel, 0);
-    } else if (writes) {
-        fiber_sleep_until(began_ns + 2 * STEP_NS);
-        change(program, false);
-    }
-    while (flags == O_RDONLY && !run->failed && env_now_ns() < began_ns + 8 * STEP_NS) {
-        look(program, 0, false);
-        fiber_sleep(STEP_NS / 4);
-    }
-    CHECK(run->failed ? 0 : kernel_close(program->file));
-    program->done = true;
-}
-
-/* A whole page needs no READ, which would tell the kernel the size. */
-static may_yield void change_first_page(struct program *program)
-{
-    struct run *run = program->run;
-    const uint32_t stamp = ++run->last_stamp;
-    uint8_t bytes[KERNEL_PAGE_BYTES];
-    for (uint32_t i = 0; i < sizeof bytes / CELL_BYTES; i++) {
-        run->file.cells[i].begun = run->file.cells[i].ended = stamp;
-        cell_fill(bytes + i * CELL_BYTES, stamp, i);
-    }
-    CHECK(kernel_write(program->file, 0, slice_of(bytes, sizeof bytes)));
-}
-
-/* T6. Another mount cuts the file. A writer here knows nothing of that, and stands still when he
- * has copied his bytes. Then a second program here asks for the size. */
-static void late_writer_fiber(void *arg)
-{
-    struct program *program = arg;
-    struct run *run = program->run;
-    struct kernel *kernel = run->kernels[program->mount];
-    const bool writes = program == &run->programs[0], cuts = program == &run->programs[1];
-    struct fuse_attr attr;
-    fiber_set_work(&program->thread);
-    CHECK(kernel_open(kernel, run->file.ino, O_RDWR, &program->file));
-    const uint64_t began_ns = env_now_ns();
-    if (writes) {
-        CHECK(kernel_truncate(program->file, CELLS * CELL_BYTES));
-        fiber_sleep_until(began_ns + 2 * STEP_NS);
-        kernel_stall_calls(kernel, 2 * STEP_NS);
-        change_first_page(program);
-        kernel_stall_calls(kernel, 0);
-    } else if (cuts) {
-        fiber_sleep_until(began_ns + STEP_NS);
-        CHECK(kernel_truncate(program->file, CELL_BYTES));
-    } else if (program == &run->programs[MOUNTS]) {
-        fiber_sleep_until(began_ns + 3 * STEP_NS);
-        CHECK(kernel_getattr(kernel, run->file.ino, &attr));
-    }
-    CHECK(run->failed ? 0 : kernel_close(program->file));
-    program->done = true;
-}
-
-/* H26 in client/held_recall.c. A program has stored into a mapping, and another mount reads. The
- * drop that writes the page back takes longer than servers wait for a silent mount. */
-static void late_drop_fiber(void *arg)
-{
-    struct program *program = arg;
-    struct run *run = program->run;
-    struct kernel *kernel = run->kernels[program->mount];
-    const bool stores = program == &run->programs[0], reads = program == &run->programs[1];
-    const uint64_t began_ns = env_now_ns();
-    fiber_set_work(&program->thread);
-    CHECK(kernel_open(kernel, run->file.ino, stores ? O_RDWR : O_RDONLY, &program->file));
-    fiber_sleep_until(began_ns + (stores ? 1 : 2) * STEP_NS);
-    if (stores) {
-        program->own = 0;
-        change(program, false);
-        change(program, true);
-        kernel_stall_drops(kernel, 6 * STEP_NS);
-        fiber_sleep_until(began_ns + 7 * STEP_NS); /* a fence would bring another drop */
-        kernel_stall_drops(kernel, 0);
-    } else if (reads) {
-        look(program, 0, false);
-    }
-    fiber_sleep_until(began_ns + 10 * STEP_NS);
-    CHECK(run->failed ? 0 : kernel_close(program->file));
-    program->done = true;
-}
-
-/* T9. A truncation adds room, and the kernel hears of that late. Another mount writes there.
- * A second program here reads the page, stores into it, and has it written back. */
-static void late_size_fiber(void *arg)
-{
-    struct program *program = arg;
-    struct run *run = program->run;
-    struct kernel *kernel = run->kernels[program->mount];
-    const bool adds = program == &run->programs[0], stores = program == &run->programs[MOUNTS];
-    const bool writes = program == &run->programs[1];
-    fiber_set_work(&program->thread);
-    CHECK(kernel_open(kernel, run->file.ino, program->mount ? O_WRONLY : O_RDWR, &program->file));
-    const uint64_t began_ns = env_now_ns();
-    for (uint32_t step = 1; step <= 6 && !run->failed; step++) {
-        fiber_sleep_until(began_ns + step * STEP_NS / 2);
-        if (step == 1 ? stores : writes && (step == 2 || step == 5))
-            extend(program);
-        if (step == 3 && adds)
-            CHECK(kernel_getattr(kernel, run->file.ino, &(struct fuse_attr){0}));
-        if (step == 4 && adds) {
-            kernel_stall_stores(kernel, 2 * STEP_NS);
-            add_room(program, true);
-            kernel_stall_stores(kernel, 0);
-        }
-        if (step == 6 && stores) {
-            change(program, true);
-            CHECK(kernel_write_back(program->file));
-        }
-    }
-    fiber_sleep_until(began_ns + 10 * STEP_NS);
-    CHECK(run->failed ? 0 : kernel_close(program->file));
-    program->done = true;
-}
-
-/* The daemon has made a hole, and dies before the kernel has dropped its page. A second program has
- * stored beside the hole. So the next daemon gets a writeback with the old bytes. */
-static void lost_hole_fiber(void *arg)
-{
-    struct program *program = arg;
-    struct run *run = program->run;
-    struct kernel *kernel = run->kernels[program->mount];
-    const bool punches = program == &run->programs[0], stores = program == &run->programs[MOUNTS];
-    const uint64_t began_ns = env_now_ns();
-    fiber_set_work(&program->thread);
-    CHECK(kernel_open(kernel, run->file.ino, program->mount ? O_RDONLY : O_RDWR, &program->file));
-    if (punches || stores) {
-        extend(program);
-        fiber_sleep_until(began_ns + (punches ? 1 : 2) * STEP_NS);
-    }
-    if (punches) {
-        change(program, true); /* so the kernel has the page */
-        kernel_stall_drops(kernel, STEP_NS + START_NS / 2);
-        punch(program);
-    } else if (stores) {
-        change(program, true);
-        kernel_stall_drops(kernel, 0);
-        kill_daemon(run, program->mount);
-    }
-    fiber_sleep_until(began_ns + 5 * STEP_NS);
-    CHECK(run->failed ? 0 : kernel_close(program->file));
-    program->done = true;
-}
-
-/* number: of the file, from 1. NULL: it has random calls. */
-static fiber_fn scene_of(uint32_t number)
-{
-    return number <= ADDERS           ? late_adder_fiber
-           : number <= PUNCHERS       ? late_puncher_fiber
-           : number <= WRITERS        ? late_writer_fiber
-           : number <= SCENES         ? late_drop_fiber
-           : number == OLD_FILES + 1  ? late_size_fiber
-           : number == CALM_FILES + 1 ? lost_hole_fiber
-                                      : NULL;
-}
-
 static void make_fiber(void *arg)
 {
     struct program *program = arg;
@@ -658,7 +389,7 @@ static void verify_fiber(void *arg)
     struct run *run = program->run;
     CHECK(kernel_open(run->kernels[program->mount], run->file.ino, O_RDONLY, &program->file));
     for (uint32_t index = 0; index < CELLS && !run->failed; index++)
-        look(program, index, false);
+        sizes_look(program, index, false);
     CHECK(run->failed ? 0 : kernel_close(program->file));
     program->done = true;
 }
@@ -720,7 +451,7 @@ static bool run_seed(uint64_t seed, bool asked)
         perform(run, 1, run->hosts, make_fiber);
         if (has_kills(run))
             reactor_spawn(sim_node_reactor(run->hosts[0]), "killer", killer_fiber, run);
-        const fiber_fn scene = scene_of(run->files);
+        const fiber_fn scene = sizes_scene(run->files);
         perform(run, scene ? MOUNTS + 1 : PROGRAMS, run->hosts, scene ? scene : program_fiber);
         perform(run, MOUNTS, run->hosts, verify_fiber);
         late = run->files <= CALM_FILES ? late_recalls(run) : late;

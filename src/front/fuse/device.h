@@ -23,6 +23,7 @@ struct fuse_errand {
     const char *attribute; /* to be removed; NULL: a lookup is all */
     uint64_t shown_ino;    /* the file's number, as programs see it */
     uint32_t writer;       /* a thread that may have the file open for writing; 0: none */
+    bool brings_size;      /* its lookup may change the size of a regular file */
     bool peeks;            /* at the size that the kernel has, without a question to us */
     bool sets;             /* FUSE_VISIT_TIME_S as the time of access */
     bool only_enters;      /* the lobby */

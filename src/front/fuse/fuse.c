@@ -535,6 +535,7 @@ void fuse_front_init(struct fuse_front *front, struct client *client,
     list_init(&front->edits);
     list_init(&front->setters);
     list_init(&front->stores);
+    list_init(&front->stragglers);
     list_init(&front->probes);
     list_init(&front->visits);
     htable_init(&front->acl_watches);

@@ -77,7 +77,8 @@ bool fuse_device_has_ended(int fd);
 
 /* Start the process that makes the kernel forget things. Call it before there is a reactor. A
  * descriptor and a process id for fuse_options, or -errno. */
-must_check int fuse_notifier_start(const char *mountpoint, int *ret_pid);
+must_check int fuse_notifier_start(const struct fuse_keep *keep, const char *mountpoint,
+                                   int *ret_pid);
 
 struct fuse_options {
     const char *mountpoint; /* absolute, an existing directory */

@@ -132,6 +132,7 @@ struct fuse_front {
     uint32_t forgettings;          /* names that recalls wait for; each end wakes dropped */
     uint32_t crossed[FUSE_WAITED]; /* threads + 1 whose change was just refused (moved.c) */
     struct list stores;            /* of sizes, on their way to the kernel (notify.c) */
+    struct list stragglers;        /* stragglers.c */
     struct list probes;            /* questions for a page (notify.c) */
     uint64_t last_probe;
     struct fuse_through through;

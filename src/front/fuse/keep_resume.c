@@ -142,6 +142,7 @@ void fuse_keep_resume(struct fuse_front *front)
 {
     struct fuse_keep *keep = front->options.keep;
     fuse_silence_resume(front);
+    fuse_stragglers_resume(front);
     crash_count(front);
     uint32_t files = files_restore(front);
     fiber_spawn("fuse-pages", pages_fiber, front);

@@ -15,12 +15,13 @@
  * size is there (sizes.c). So a thread of our own writes a store, and we say when it is asleep.
  *
  * Crash. The notifier dies: the daemon crashes at once, too. It could not have pages dropped any
- * more. The next daemon has a new notifier, and drops them all.
+ * more. The next daemon has a new notifier, and drops them all. The daemon dies: the notifier goes
+ * on until it has noted the end of the calls that the next one waits for (stragglers.c).
  *
  * Limits. If there is no next daemon, it may stay until the connection is aborted (umount -f).
  * Without /proc, nobody sees that a store is asleep. One that sleeps for another reason, such as
  * memory that was swapped out, has no size set yet. */
-#include "front/fuse/fuse_internal.h"
+#include "front/fuse/keep.h"
 
 #include <fcntl.h>
 #include <limits.h>
@@ -75,7 +76,17 @@ struct message {
 
 /* ---- the notifier ------------------------------------------------------------------------ */
 
+/* The calls that are noted in the kept memory. */
+struct noted {
+    struct fuse_calls *calls;
+    uint64_t life;
+    uint32_t count;
+    struct waitq ended;
+};
+
 struct job {
+    struct noted *noted;
+    struct fuse_call *row; /* NULL: its call is not noted */
     int socket;
     int device;
     struct fuse_place place;
@@ -85,6 +96,29 @@ struct job {
     struct waitq wait;
     struct message message;
 };
+
+/* Errors of fuse_call_begin. */
+static int note_call(struct job *job)
+{
+    const struct message *message = &job->message;
+    struct fuse_call call = {.life = job->noted->life, .effect = FUSE_CHANGES_PAGES};
+    struct fuse_errand errand;
+    memcpy(&errand, message->data, sizeof errand);
+    if (message->deed == VISITS && errand.brings_size)
+        call.ino = errand.node;
+    else if (message->deed == WRITES || message->deed == STORES)
+        call = fuse_call_of(call.life, slice_of(message->data, message->bytes));
+    const int result = fuse_call_begin(job->noted->calls, call, &job->row);
+    job->noted->count += job->row != NULL;
+    return result;
+}
+
+static void note_end(struct job *job)
+{
+    job->noted->count -= job->row != NULL;
+    fuse_call_end(&job->row, job->noted->life);
+    waitq_wake_all(&job->noted->ended);
+}
 
 static int64_t do_visit(void *arg)
 {
@@ -101,10 +135,11 @@ static int64_t do_visit(void *arg)
     return fuse_visitor_run(&sent.errand, &job->place, job->message.device_number) + 1;
 }
 
-static may_yield void send_result(const struct job *job, int64_t result)
+static may_yield void send_result(struct job *job, int64_t result)
 {
     struct message message = {.id = job->message.id, .result = result};
     const struct iovec part = {&message, offsetof(struct message, data)};
+    note_end(job);
     (void)linux_fd_writev(job->socket, &part, 1); /* nobody may be there any more */
 }
 
@@ -184,7 +219,9 @@ static may_yield void job_fiber(void *arg)
     struct iovec parts[2];
     const int count = parts_of(&job->message, parts);
     const enum deed deed = job->message.deed;
-    if (deed == VISITS)
+    if (note_call(job) < 0)
+        send_result(job, -ESRCH);
+    else if (deed == VISITS)
         send_result(job, job->threads[deed] ? blocking_call(job->threads[deed], do_visit, job) : 0);
     else if (deed == PLACES)
         tend_place(job);
@@ -195,14 +232,24 @@ static may_yield void job_fiber(void *arg)
     mem_free(job);
 }
 
+/* The daemon has ended. */
+static may_yield void await_noted(struct noted *noted)
+{
+    const uint64_t end_ns = env_now_ns() + FUSE_STRAGGLE_NS;
+    while (noted->count > 0 && waitq_wait(&noted->ended, end_ns) == 0)
+        continue;
+}
+
 static may_yield void notifier_fiber(void *arg)
 {
     struct job *origin = arg;
     for (;;) {
         struct job *job = mem_alloc(sizeof *job);
         *job = *origin;
-        if (linux_fd_read(job->socket, &job->message, sizeof job->message) <= 0)
-            _exit(0); /* the daemon has ended */
+        if (linux_fd_read(job->socket, &job->message, sizeof job->message) <= 0) {
+            await_noted(origin->noted);
+            _exit(0);
+        }
         const enum deed deed = job->message.deed;
         if (deed != WRITES && !origin->threads[deed] &&
             blocking_new(1, THREADS_MAX, &origin->threads[deed]) == 0)
@@ -211,11 +258,14 @@ static may_yield void notifier_fiber(void *arg)
     }
 }
 
-[[noreturn]] static void notifier_run(int socket, const char *mountpoint)
+[[noreturn]] static void notifier_run(struct fuse_calls *calls, uint64_t life, int socket,
+                                      const char *mountpoint)
 {
     char kind;
     struct reactor *reactor;
-    struct job origin = {.socket = STDERR_FILENO + 1};
+    struct noted noted = {.calls = calls, .life = life};
+    struct job origin = {.noted = &noted, .socket = STDERR_FILENO + 1};
+    waitq_init(&noted.ended);
     (void)signal(SIGHUP, SIG_IGN); /* the daemon sends all that it has then, and needs us */
     if (socket != origin.socket)
         dup2(socket, origin.socket);
@@ -229,14 +279,15 @@ static may_yield void notifier_fiber(void *arg)
     _exit(linux_reactor_run(reactor) < 0);
 }
 
-int fuse_notifier_start(const char *mountpoint, int *ret_pid)
+int fuse_notifier_start(const struct fuse_keep *keep, const char *mountpoint, int *ret_pid)
 {
+    const uint64_t life = keep->memory->client.life;
     int sockets[2];
     if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, sockets) < 0)
         return -errno;
     pid_t pid = fork();
     if (pid == 0)
-        notifier_run(sockets[1], mountpoint);
+        notifier_run(&keep->memory->calls, life, sockets[1], mountpoint);
     close(sockets[1]);
     *ret_pid = pid;
     if (pid > 0 && fcntl(sockets[0], F_SETFL, O_NONBLOCK) == 0)

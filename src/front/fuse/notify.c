@@ -44,6 +44,7 @@
 #include "front/fuse/changed.h"
 #include "front/fuse/patience.h"
 #include "front/fuse/share.h"
+#include "front/fuse/stragglers.h"
 
 #define STORE_NS     NS_PER_S /* a store has set its size by then, if nobody can tell */
 #define EPOCH_NS     (20 * NS_PER_MS)
@@ -164,6 +165,7 @@ static struct fuse_notice *store_beyond(struct fuse_front *front, uint64_t ino, 
 void fuse_await_stores(struct fuse_front *front, uint64_t ino, uint64_t size)
 {
     struct fuse_notice *store;
+    fuse_stragglers_await(front, ino, FUSE_SETS_SIZE);
     while (!PLANT(FUSE_STORE_OVERTAKES) && (store = store_beyond(front, ino, size)) != NULL) {
         await_size(fuse_notice_get(store));
         fuse_notice_put(store);
@@ -175,6 +177,7 @@ void fuse_await_sent_stores(struct fuse_front *front, uint64_t ino)
 {
     const uint64_t until_ns = env_now_ns() + STORE_NS;
     struct fuse_notice *store;
+    fuse_stragglers_await(front, ino, FUSE_SETS_SIZE);
     while ((store = store_beyond(front, ino, 0)) != NULL && store->until_ns <= until_ns) {
         await_size(fuse_notice_get(store));
         fuse_notice_put(store);

@@ -678,6 +678,8 @@ int fuse_op_removexattr(struct fuse_request *request)
     int result = fuse_take_name(request, &name);
     if (result < 0)
         return result;
+    /* It may be of a dead daemon's visit (N3 in stragglers.c). */
+    fuse_stragglers_await(request->front, request->head.nodeid, FUSE_CHANGES_PAGES);
     struct fuse_visit *visit = fuse_visit_of(request, name);
     return visit ? fuse_visit_stay(request, visit) : change_xattr(request, name, NULL, 0);
 }

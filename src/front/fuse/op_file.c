@@ -424,6 +424,8 @@ int fuse_op_write(struct fuse_request *request)
         fuse_passage_begin(request, &passage, kind, in.offset, slice_of(bytes, in.size));
     if (kind == FUSE_PASS_WRITE)
         fuse_write_parks(request, &passage, &last_page);
+    if (kind != FUSE_PASS_WRITEBACK)
+        fuse_stragglers_await(request->front, request->head.nodeid, FUSE_CHANGES_PAGES);
     if (kind == FUSE_PASS_DIRECT)
         fuse_tail_before_direct(request);
     result = find_file(request, in.fh, request->head.nodeid, &file);

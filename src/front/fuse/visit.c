@@ -44,6 +44,7 @@
  *     wait long for servers. It is *given up* then. Nobody joins it, and V2 does not count it.
  *
  * Crash. The next daemon has another secret, so it refuses both requests, and the lock is free.
+ * It first waits for a visit that may be bringing a size (stragglers.c).
  *
  * Not here. The ways to an inode, and when there is none (visitor.c). */
 #include "front/fuse/visit.h"
@@ -136,6 +137,7 @@ static may_yield void call_fiber(void *arg)
         .attribute = takes_lock(visit) ? visit->attribute : NULL,
         .shown_ino = fuse_shown_ino(visit->front, visit->ino),
         .writer = visit->writer,
+        .brings_size = visit->purpose == LOOKS && !visit->dir,
         .peeks = visit->purpose == PEEKS,
         .sets = visit->purpose == SETS,
         .only_enters = visit->purpose == ENTERS,
