@@ -369,6 +369,7 @@ X(FUSE_LATE_GROWTH_UNSPARED, "sizes", 1, "a writeback zeroes what others wrote d
 X(FUSE_APPEND_MISCOUNTED, "front-fuse-notify", 1, "the kernel counts an append from an old end")
 X(FUSE_SETTER_OVERTAKEN, "front-fuse-notify", 1, "the answer to a chmod undoes a later size")
 X(FUSE_STRAGGLER_UNAWAITED, "sizes", 1, "the next daemon does not wait for calls of the last notifier")
+X(FUSE_ROOM_SHOWN_EARLY, "sizes", 1, "stat shows room before the kernel has added it")
 X(FUSE_HOLE_FORGOTTEN, "sizes", 1, "the next daemon lets a writeback fill a new hole")
 X(FUSE_DIRECT_UNSIZED, "front-fuse-seek", 1, "the next daemon misses a direct write's growth")
 X(FUSE_WRITE_UNPARKED, "front-fuse-notify", 1, "the next daemon's drop waits for a write")

@@ -105,11 +105,32 @@ struct inode *inode_take(struct kernel *kernel, uint64_t ino)
     return inode;
 }
 
+static void judge_size(struct kernel *kernel, const struct inode *inode)
+{
+    if (inode->size >= inode->least)
+        return;
+    kernel_trace(&kernel->device, inode->ino, "is short of=%llu", (unsigned long long)inode->least);
+    kernel->was_short = true;
+}
+
 void inode_resize(struct kernel *kernel, struct inode *inode, uint64_t size, const char *by)
 {
     kernel_trace(&kernel->device, inode->ino, "size from=%llu to=%llu by=%s",
                  (unsigned long long)inode->size, (unsigned long long)size, by);
     inode->size = size;
+    judge_size(kernel, inode);
+}
+
+void kernel_expect_size(struct kernel *kernel, uint64_t ino, uint64_t least)
+{
+    struct inode *inode = inode_take(kernel, ino);
+    inode->least = least ? MAX(inode->least, least) : 0;
+    judge_size(kernel, inode);
+}
+
+bool kernel_was_short(const struct kernel *kernel)
+{
+    return kernel->was_short;
 }
 
 static uint64_t end_ns(uint64_t valid_s, uint32_t valid_ns)

@@ -28,6 +28,10 @@ void kernel_kill_daemon(struct kernel *kernel);
 void kernel_be_recent(struct kernel *kernel);
 /* How often the daemon of this mount has told it to forget something. */
 uint64_t kernel_forgets(const struct kernel *kernel);
+/* From now on, a load before this place must not get SIGBUS. 0 ends that, as a cut does. */
+void kernel_expect_size(struct kernel *kernel, uint64_t ino, uint64_t least);
+/* Could one have got it, at any moment? */
+bool kernel_was_short(const struct kernel *kernel);
 /* For a fiber of the daemon that plays a program's call by the client's verbs: take the lock of the
  * inode, or give it back. A visit that gets the lock takes that call for ended. */
 may_yield void kernel_keep_locked(struct kernel *kernel, uint64_t ino, bool locked);

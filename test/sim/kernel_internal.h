@@ -26,6 +26,7 @@ struct inode {
     uint64_t until_ns; /* the attributes count */
     uint64_t version;
     uint64_t size;      /* what reads and mappings go by; attr has what stat(2) was told */
+    uint64_t least;     /* of kernel_expect_size */
     uint64_t writes_to; /* the end of a write through pages that is under way; or 0 */
     uint32_t seeker;    /* the thread that has the lock for an lseek; or 0 */
     bool resizes;       /* a call is changing the size: answers to questions are dropped */
@@ -41,6 +42,7 @@ struct kernel {
     struct fuse_keep *keep;   /* and its memory */
     int kept_fd;              /* the file of that memory, if there is a keeper; or -1 */
     bool is_recent;
+    bool was_short;
     struct list inodes[INODE_BUCKETS];
     struct list dentries;
     struct list pages; /* also dropped ones that somebody still uses */

@@ -32,6 +32,8 @@ struct file {
     uint32_t reach;          /* no call that has begun makes it longer */
     bool truncates;          /* nobody may go further meanwhile: it would be cut off */
     bool has_more;           /* than reach, perhaps: a fallocate has overtaken a cut */
+    bool is_log;             /* programs append at once. Only sizes are judged, */
+    uint32_t logged;         /* and it has so many cells for sure */
     bool adds;               /* programs call ftruncate and fallocate */
     uint32_t cuts;           /* that programs may still make */
     uint32_t calls_per_open; /* on average */

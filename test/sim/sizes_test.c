@@ -7,7 +7,8 @@
  * owner changes a cell, so a reader knows the oldest stamp that it may get. At the end the file is
  * read anew. A program asks for the size before it loads through a mapping (docs/limits.md). The
  * first files have a fixed scene (sizes_scenes.c). Later ones also get direct reads, appends, loads
- * just after an open, and calls whose answers have a size. Daemons are killed beside the last ones.
+ * just after an open, and calls whose answers have a size. Some are logs, to which all append at
+ * once. No kernel may fall below a size that it has told. Daemons are killed beside the last files.
  * Virtual time; arguments: seeds. CFS_LOG=debug shows each call, and what the kernels do. */
 #include <errno.h>
 #include <fcntl.h>
@@ -168,6 +169,14 @@ void sizes_add_room(struct program *program, bool truncates)
     file->truncates = false;
 }
 
+static void cut_begins(struct run *run)
+{
+    for (uint32_t i = 0; i < MOUNTS; i++)
+        kernel_expect_size(run->kernels[i], run->file.ino, 0);
+    run->file.cuts--;
+    run->file.truncates = true;
+}
+
 void sizes_cut(struct program *program, uint32_t kept)
 {
     struct run *run = program->run;
@@ -177,9 +186,8 @@ void sizes_cut(struct program *program, uint32_t kept)
         run->programs[i].own = run->programs[i].own < kept ? run->programs[i].own : NONE;
     for (uint32_t i = kept; i < end; i++)
         file->cells[i].cuts++;
-    file->cuts--;
+    cut_begins(run);
     file->has_more = file->fallocates > 0;
-    file->truncates = true;
     file->reach = file->next = kept;
     CHECK(kernel_truncate(program->file, kept * CELL_BYTES));
     for (uint32_t i = kept; i < end; i++)
@@ -202,6 +210,8 @@ static may_yield void cut(struct program *program)
 /* The file has so many cells for sure. */
 static uint32_t sure_end(const struct file *file)
 {
+    if (file->is_log)
+        return file->logged;
     uint32_t end = file->next;
     while (end > 0 && (file->cells[end - 1].ended == CELL_ZERO || file->cells[end - 1].cuts % 2))
         end--;
@@ -226,6 +236,8 @@ static may_yield void measure(struct program *program, bool seeks)
         return;
     expect(run, size >= least * CELL_BYTES, "a size is from before a write");
     expect(run, size <= file->reach * CELL_BYTES || file->has_more, "a size is from before a cut");
+    if (size > 0 && !file->has_more)
+        kernel_expect_size(run->kernels[program->mount], file->ino, size);
 }
 
 static void pass_over(void *context, struct slice name, uint64_t ino)
@@ -257,16 +269,32 @@ static may_yield void use_names(struct program *program)
     }
 }
 
+/* As tail -f does. The bytes are not judged. */
+static may_yield void read_at_end(struct program *program)
+{
+    struct run *run = program->run;
+    const uint32_t end = run->file.is_log ? run->file.logged : run->file.next;
+    const uint32_t index = MIN(MAX(end, 1u) - below(run, 2), CELLS - 1u);
+    const uint32_t offset = index * CELL_BYTES,
+                   count = KERNEL_PAGE_BYTES - offset % KERNEL_PAGE_BYTES;
+    uint8_t bytes[KERNEL_PAGE_BYTES];
+    const int result = below(run, 2) ? kernel_read(program->file, offset, bytes, count)
+                                     : kernel_load(program->file, offset, bytes, CELL_BYTES);
+    CHECK(result == -ENODATA ? 0 : result);
+}
+
 static may_yield void call_aside(struct program *program)
 {
     struct run *run = program->run;
-    const uint32_t choice = below(run, 6);
+    const uint32_t choice = below(run, (program->flags & O_ACCMODE) == O_WRONLY ? 6 : 8);
     if (choice < 2)
         CHECK(choice ? kernel_fsync(program->file) : kernel_write_back(program->file));
     else if (choice < 4)
         measure(program, choice % 2);
-    else
+    else if (choice < 6)
         use_names(program);
+    else
+        read_at_end(program);
 }
 
 static may_yield void call(struct program *program)
@@ -287,6 +315,47 @@ static may_yield void call(struct program *program)
         sizes_change(program, true);
     else if (mode != O_WRONLY && next >= back)
         sizes_look(program, next - back, below(run, 2));
+}
+
+/* ---- logs ----------------------------------------------------------------------------------- */
+
+static may_yield void log_append(struct program *program)
+{
+    struct run *run = program->run;
+    struct file *file = &run->file;
+    const uint32_t cuts = file->cuts;
+    const bool is_cut = file->truncates;
+    uint8_t bytes[CELL_BYTES];
+    cell_fill(bytes, ++run->last_stamp, 0);
+    file->reach = ++file->next;
+    log_debug("change", "thread=%x appends", program->thread);
+    CHECK(kernel_write(program->file, 0, slice_of(bytes, sizeof bytes)));
+    file->logged += !is_cut && cuts == file->cuts;
+}
+
+static may_yield void log_cut(struct program *program)
+{
+    struct run *run = program->run;
+    struct file *file = &run->file;
+    cut_begins(run);
+    file->logged -= MIN(file->logged, below(run, 2 * NEAR));
+    CHECK(kernel_truncate(program->file, file->logged * CELL_BYTES));
+    file->truncates = false;
+    run->cuts++;
+}
+
+static may_yield void log_call(struct program *program)
+{
+    struct run *run = program->run;
+    const uint32_t choice = below(run, 16), mode = program->flags & O_ACCMODE;
+    if (mode != O_RDONLY && choice == 0 && run->file.cuts > 0 && !run->file.truncates)
+        log_cut(program);
+    else if (mode != O_RDONLY && choice < 4 && (program->flags & O_APPEND))
+        log_append(program);
+    else if (mode != O_WRONLY && choice < 10)
+        read_at_end(program);
+    else
+        measure(program, choice == 15);
 }
 
 /* ---- daemons -------------------------------------------------------------------------------- */
@@ -351,12 +420,18 @@ static void program_fiber(void *arg)
     while (run->file.next < CELLS && !run->failed) {
         program->flags = modes[mixes ? below(run, 4) : 2 + below(run, 2)];
         program->flags |= is_recent(run) ? extras[below(run, 4)] : 0;
+        program->flags |= run->file.is_log && below(run, 3) == 0 ? O_APPEND : 0;
         CHECK(kernel_open(run->kernels[program->mount], run->file.ino, program->flags,
                           &program->file));
         const uint64_t think_ns = 200 * NS_PER_US << below(run, 8);
         while (!run->failed && run->file.next < CELLS && below(run, run->file.calls_per_open) > 0) {
             const uint64_t began_ns = env_now_ns();
-            (is_recent(run) && below(run, 4) == 0 ? call_aside : call)(program);
+            if (is_recent(run) && below(run, 4) == 0)
+                call_aside(program);
+            else
+                (run->file.is_log ? log_call : call)(program);
+            expect(run, !kernel_was_short(run->kernels[program->mount]),
+                   "a mapping has ended before a size that a program was told");
             if (!has_kills(run)) /* kills may keep a latch until its end */
                 run->longest_ns = MAX(run->longest_ns, env_now_ns() - began_ns);
             fiber_sleep(below(run, think_ns));
@@ -372,9 +447,11 @@ static void make_fiber(void *arg)
     struct run *run = program->run;
     const char name = file_name(run->files++);
     const struct client_place place = {CFS_ROOT_INO, slice_of(&name, 1)};
-    run->file = (struct file){.adds = run->files <= SCENES || run->files % 3 != 0,
-                              .cuts = run->files % 5 < 2 ? CUTS << below(run, 3) : 0,
-                              .calls_per_open = below(run, 3) ? 20 : 3};
+    run->file =
+        (struct file){.is_log = is_recent(run) && run->files % 4 == 3 && !sizes_scene(run->files),
+                      .adds = run->files <= SCENES || run->files % 3 != 0,
+                      .cuts = run->files % 5 < 2 ? CUTS << below(run, 3) : 0,
+                      .calls_per_open = below(run, 3) ? 20 : 3};
     CHECK(kernel_make(run->kernels[program->mount], &place, S_IFREG | 0644, &run->file.ino));
     if (run->files == OLD_FILES + 1)
         CHECK(kernel_make(run->kernels[program->mount],
@@ -416,6 +493,15 @@ static void perform(struct run *run, uint32_t count, struct sim_node **nodes, fi
            "a program has no end");
 }
 
+/* A late answer of a server lets later requests overtake its own. */
+static void set_network(struct run *run, bool is_slow)
+{
+    struct sim_net_config net = *sim_net_config(run->cluster.sim);
+    net.slow_ppm = is_slow ? 100000 : 0;
+    net.slow_ns = 10 * NS_PER_MS;
+    sim_net_configure(run->cluster.sim, &net);
+}
+
 static uint32_t late_recalls(const struct run *run)
 {
     struct client_stats stats;
@@ -452,6 +538,7 @@ static bool run_seed(uint64_t seed, bool asked)
         if (has_kills(run))
             reactor_spawn(sim_node_reactor(run->hosts[0]), "killer", killer_fiber, run);
         const fiber_fn scene = sizes_scene(run->files);
+        set_network(run, !scene && is_recent(run) && below(run, 2));
         perform(run, scene ? MOUNTS + 1 : PROGRAMS, run->hosts, scene ? scene : program_fiber);
         perform(run, MOUNTS, run->hosts, verify_fiber);
         late = run->files <= CALM_FILES ? late_recalls(run) : late;

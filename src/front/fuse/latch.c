@@ -18,6 +18,7 @@
  * Z3. A close waits for the visit, since a later one would keep the mount busy. But a visit needs a
  *     server. So a close leaves the latch to the RELEASE if the mount is cut off, or if the close
  *     has waited for io_timeout.
+ * Z4. If the call makes the kernel's size grow, questions wait for it (T12 in tail.c).
  *
  * Crash. The next daemon latches all files that are open for writing. A recall waits only a
  * moment for such a latch (H20 in client/held_recall.c).
@@ -43,8 +44,27 @@ static struct fuse_latch *row_of(struct fuse_front *front, uint64_t ino)
 
 void fuse_latch(const struct fuse_request *request, uint64_t ino)
 {
-    *row_of(request->front, ino) = (struct fuse_latch){ino, request->head.pid};
+    *row_of(request->front, ino) = (struct fuse_latch){.ino = ino, .thread = request->head.pid};
     client_latch(request->front->client, ino, true);
+}
+
+void fuse_latch_adds(const struct fuse_request *request, uint64_t ino)
+{
+    fuse_latch(request, ino);
+    row_of(request->front, ino)->adds = true;
+}
+
+bool fuse_latch_is_adding(const struct fuse_request *request)
+{
+    const struct fuse_latch *row = row_of(request->front, request->head.nodeid);
+    return row->ino == request->head.nodeid && row->adds &&
+           (row->thread == 0 || row->thread != request->head.pid);
+}
+
+void fuse_latch_has_added(const struct fuse_request *request)
+{
+    struct fuse_latch *row = row_of(request->front, request->head.nodeid);
+    row->adds = row->adds && row->ino != request->head.nodeid;
 }
 
 static void unlatch(struct fuse_front *front, uint64_t ino)

@@ -6,6 +6,8 @@
  * test/system/late_writer.py has real ones. */
 #include "base/hash.h"
 #include "front/fuse/notify_test_util.h"
+#include "front/fuse/short_read.h"
+#include "front/fuse/visit.h"
 
 static void recall(void)
 {
@@ -443,8 +445,65 @@ static void pushed_body(void)
     CHECK(test.stores == stores); /* the kernel has that size */
 }
 
+static void look_up_file(void *arg)
+{
+    kernel_send_as(FUSE_LOOKUP, 1, OTHERS, slice_of("file", sizeof "file"));
+}
+
+static void visit_file(void *arg)
+{
+    CHECK(fuse_visit_look(&test.front, test.ino, true, env_now_ns() + VISIT_NS) == 0);
+}
+
+/* G9. The answer waits for a drop, and a write ends meanwhile. */
+static void check_waiting_answer(fiber_fn ask)
+{
+    struct fuse_drop drop;
+    begin();
+    kernel_create(0);
+    kernel_write(5000);
+    fuse_drop_begins(&test.front, &drop, test.ino);
+    fiber_spawn("ask", ask, NULL);
+    fiber_sleep(NS_PER_S / 2);
+    kernel_write(6000);
+    fuse_drop_ends(&test.front, &drop);
+    fiber_sleep(NS_PER_S / 4);
+    CHECK(test.looked == 6008 && fuse_kernel_size(&test.front, test.ino) == 6008);
+}
+
+static void late_lookup_body(void)
+{
+    check_waiting_answer(look_up_file);
+}
+
+static void late_visit_body(void)
+{
+    check_waiting_answer(visit_file);
+}
+
+/* E5 in short_read.c. The READ has found 100 bytes, and the file has grown twice since. */
+static void old_end_read_body(void)
+{
+    const struct fuse_read_in in = {.size = PAGE};
+    struct fuse_short state = {0};
+    struct wire_attr attr;
+    begin();
+    kernel_create(0);
+    kernel_write(5000);
+    other_mount_resizes(9000);
+    CHECK(client_getattr(test.front.client, NULL, test.ino, &attr) == 0 && attr.size == 9000);
+    struct fuse_request request = test_request(&test.front, &test.device);
+    request.head.nodeid = test.ino;
+    CHECK(fuse_short_is_early(&request, &state, fuse_handle_find(&test.front.handles, test.fh), &in,
+                              100));
+    CHECK(fuse_kernel_size(&test.front, test.ino) == 5008);
+}
+
 static void growths(void **state)
 {
+    fake_play(24, late_lookup_body);
+    fake_play(24, late_visit_body);
+    fake_play(24, old_end_read_body);
     fake_play(24, shown_body);
     fake_play(24, pushed_body);
 }

@@ -55,8 +55,10 @@ static may_yield int ask_attr(struct fuse_request *request, bool by_file,
         const bool is_old =
             now < before ? ret_attr->size > now : now > before && ret_attr->size < now;
         if (!is_old || tries == ASK_TRIES)
-            return 0;
+            break;
     }
+    fuse_renew_size(front, ret_attr);
+    return 0;
 }
 
 static may_yield void tell_attr(struct fuse_request *request, bool by_file,
@@ -141,7 +143,7 @@ static may_yield int get_attr(struct fuse_request *request, bool by_file,
         return result;
     struct fuse_front *front = request->front;
     const bool new_rights = !by_file && fuse_rights_at_risk(front, ret_attr);
-    if (new_rights || fuse_tail_shrinks(front, ret_attr) ||
+    if (new_rights || fuse_tail_shrinks(front, ret_attr) || fuse_tail_is_added(request, ret_attr) ||
         (fuse_tail_at_risk(front, ret_attr->ino) && fuse_tail_grows(front, ret_attr)))
         return get_attr_guarded(request, by_file, new_rights, ret_attr);
     tell_attr(request, by_file, ret_attr);

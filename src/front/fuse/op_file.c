@@ -179,7 +179,7 @@ int fuse_op_read(struct fuse_request *request)
         client_data_fini(&data);
     if (result == 0) {
         fuse_was_read(request, before);
-        if (data.bytes < in.size)
+        if (data.bytes < in.size && !(in.read_flags & FUSE_READ_LOCKOWNER))
             fuse_note_short(request->front, file, in.offset + data.bytes);
         if (!(in.read_flags & FUSE_READ_LOCKOWNER) && client_file_is_mixed(file))
             fuse_growth_show(request, in.offset + data.bytes);
@@ -536,18 +536,14 @@ static may_yield int allocate(struct fuse_request *request, const struct fuse_fa
     return result;
 }
 
-int fuse_op_fallocate(struct fuse_request *request)
+static may_yield int serve_fallocate(struct fuse_request *request, struct fuse_fallocate_in in)
 {
-    struct fuse_fallocate_in in;
     struct fuse_passage made;
     struct client_file *file = NULL;
-    int result = fuse_take(request, &in, sizeof in);
-    if (result < 0)
-        return result;
     list_init(&made.link);
     if (request->again && is_hole(&in) && !PLANT(FUSE_HOLE_FORGOTTEN))
         fuse_hole_resume(request, &made, in.offset, end_of(&in));
-    result = allocate(request, &in, &file);
+    int result = allocate(request, &in, &file);
     fuse_passage_end(request->front, &made);
     if (request->replied) /* W2 in patience.c */
         return result;
@@ -558,6 +554,20 @@ int fuse_op_fallocate(struct fuse_request *request)
     if (result == 0)
         result = fuse_disarm(request, file);
     return reply_empty(request, result);
+}
+
+int fuse_op_fallocate(struct fuse_request *request)
+{
+    struct fuse_fallocate_in in;
+    struct fuse_setter setter;
+    int result = fuse_take(request, &in, sizeof in);
+    if (result < 0)
+        return result;
+    fuse_setter_begins(request->front, &setter,
+                       in.mode & FALLOC_FL_KEEP_SIZE ? 0 : request->head.nodeid);
+    result = serve_fallocate(request, in);
+    fuse_setter_ends(&setter);
+    return result;
 }
 
 /* Does a copy of so many bytes leave others in the pages that it touches? */
@@ -591,28 +601,40 @@ static may_yield int copy_safely(struct fuse_request *request, struct client_fil
     return copied;
 }
 
+static may_yield int serve_copy(struct fuse_request *request, struct client_file *from,
+                                struct client_file *to, const struct fuse_copy_file_range_in *in)
+{
+    int result = fuse_disarm(request, to);
+    if (result == 0)
+        result = copy_safely(request, from, to, in);
+    if (result < 0)
+        return result;
+    const uint32_t copied = (uint32_t)result;
+    secure_tail(request, to, in->off_out);
+    if (in->off_out + copied > fuse_sure_size(request->front, in->nodeid_out))
+        fuse_latch_adds(request, in->nodeid_out);
+    fuse_note_end(request->front, in->nodeid_out, in->off_out + copied);
+    result = fuse_disarm(request, to); /* it may bring news, as a write does */
+    const struct fuse_handle *row = fuse_handle_row(&request->front->handles, in->fh_out);
+    if (result == 0 && row && row->sync)
+        result = client_fsync(to);
+    return result < 0 ? result : fuse_reply_written(request, copied);
+}
+
 /* The kernel writes its pages of both ranges before it asks. */
 int fuse_op_copy(struct fuse_request *request)
 {
     struct fuse_copy_file_range_in in;
     struct client_file *from, *to;
+    struct fuse_setter setter;
     int result = take_file(request, &in, sizeof in, &from);
     if (result == 0)
         result = find_file(request, in.fh_out, in.nodeid_out, &to);
     if (result < 0)
         return result;
     fuse_latch_passed(request, in.nodeid_out);
-    result = fuse_disarm(request, to);
-    if (result == 0)
-        result = copy_safely(request, from, to, &in);
-    if (result < 0)
-        return result;
-    const uint32_t copied = (uint32_t)result;
-    secure_tail(request, to, in.off_out);
-    fuse_note_end(request->front, in.nodeid_out, in.off_out + copied);
-    result = fuse_disarm(request, to); /* it may bring news, as a write does */
-    const struct fuse_handle *row = fuse_handle_row(&request->front->handles, in.fh_out);
-    if (result == 0 && row && row->sync)
-        result = client_fsync(to);
-    return result < 0 ? result : fuse_reply_written(request, copied);
+    fuse_setter_begins(request->front, &setter, in.nodeid_out);
+    result = serve_copy(request, from, to, &in);
+    fuse_setter_ends(&setter);
+    return result;
 }

@@ -83,6 +83,8 @@ static may_yield int look_up(struct fuse_request *request, struct client_place p
         fuse_await_drops(request->front, attr.ino);
     if (result == 0 && fuse_is_losing_name(request, &attr))
         fuse_forget_attr(request, attr.ino);
+    if (result == 0)
+        fuse_renew_size(request->front, &attr);
     if (result == 0 && fuse_tail_withholds(request->front, &attr))
         fuse_forget_attr(request, attr.ino); /* the kernel drops ours, and asks again */
     else if (result == 0 && !asks_again)

@@ -22,6 +22,8 @@
  * E3. Who brings the size zeroes the rest of the last page afterwards. So no other answer about the
  *     inode leaves until he has ended, and writers are kept out (T6 in tail.c).
  * E4. A visit looks only when no greater size is on its way, and none will be sent (G1 in sizes.c).
+ * E5. If the file has grown meanwhile, the READ begins anew. Its old end would count as a cut, and
+ *     the kernel would not get a size that a program was told.
  *
  * Limits. The answer leaves after WAIT_NS in any case, and at once if no visit is possible. It
  * leaves after LOCK_NS if a writer here has the lock: he may wait for the READ's page. A reader who
@@ -36,6 +38,8 @@
 #define LOCK_NS      (50 * NS_PER_MS)  /* a writer with the lock may wait for our page */
 #define PAUSE_MIN_NS (50 * NS_PER_US)
 #define PAUSE_MAX_NS (10 * NS_PER_MS)
+
+enum { OVERTAKES_MAX = 8 }; /* the next writer at the end waits for our page */
 
 /* E3. A call that has the lock may be the truncation. The kernel then gets the size from that.
  * A visit that has it may serve a question, whose drop waits for our page. */
@@ -59,17 +63,12 @@ static may_yield void bring_size(struct fuse_front *front, struct fuse_short *st
     fuse_visit_shorten(front, file, end, state->began_ns + WAIT_NS);
 }
 
-bool fuse_short_is_early(struct fuse_request *request, struct fuse_short *state,
-                         const struct client_file *file, const struct fuse_read_in *in,
-                         uint32_t bytes)
+static may_yield bool is_before_size(struct fuse_request *request, struct fuse_short *state,
+                                     const struct client_file *file, uint64_t end)
 {
     struct fuse_front *front = request->front;
-    const uint64_t ino = request->head.nodeid, end = in->offset + bytes;
+    const uint64_t ino = request->head.nodeid;
     uint64_t size;
-    if ((in->read_flags & FUSE_READ_LOCKOWNER) || /* only a direct read names one */
-        (bytes > 0 && !fuse_may_be_longer(front, ino, end)) ||
-        PLANT(FUSE_SHORT_READ_EARLY)) /* E1 */
-        return false;
     state->began_ns = state->began_ns ? state->began_ns : env_now_ns();
     const uint64_t deadline_ns = state->began_ns + WAIT_NS;
     fuse_note_short(front, file, end); /* E4 */
@@ -82,6 +81,27 @@ bool fuse_short_is_early(struct fuse_request *request, struct fuse_short *state,
         return !client_is_mixed(front->client, ino) || env_now_ns() < state->began_ns + LOCK_NS;
     bring_size(front, state, file, end);
     return true;
+}
+
+/* E5 */
+static bool is_overtaken(struct fuse_short *state, const struct client_file *file, uint64_t end)
+{
+    struct wire_attr attr;
+    client_file_attr(file, &attr);
+    return attr.size > end && state->overtakes++ < OVERTAKES_MAX;
+}
+
+bool fuse_short_is_early(struct fuse_request *request, struct fuse_short *state,
+                         const struct client_file *file, const struct fuse_read_in *in,
+                         uint32_t bytes)
+{
+    const uint64_t end = in->offset + bytes;
+    if ((in->read_flags & FUSE_READ_LOCKOWNER) || /* only a direct read names one */
+        (bytes > 0 && !fuse_may_be_longer(request->front, request->head.nodeid, end)) ||
+        PLANT(FUSE_SHORT_READ_EARLY)) /* E1 */
+        return false;
+    return is_overtaken(state, file, end) || is_before_size(request, state, file, end) ||
+           is_overtaken(state, file, end);
 }
 
 void fuse_short_end(struct fuse_front *front, struct fuse_short *state)

@@ -11,6 +11,7 @@ struct fuse_short {
     uint64_t began_ns; /* when it began to wait */
     uint64_t pause_ns;
     struct fuse_visit *lock; /* NULL: none has the inode's lock */
+    uint32_t overtakes;      /* how often the file has grown meanwhile */
     bool has_brought;        /* a smaller size, by visits that may wait for the READ's pages */
     struct fuse_drop drop;   /* from then on */
 };

@@ -46,6 +46,8 @@
  *     is read again and again gets that visit, too: it costs less than /proc then.
  * G8. No open overtakes the store of the first one. Questions take that size for told, and so does
  *     a sendfile or a mapping, which asks nothing.
+ * G9. Only a cut lowers the row. So an answer that has waited takes the client's newest size. Else
+ *     a visit would bring the old one (G4), and a load would get SIGBUS.
  *
  * Crash. The next daemon has no rows of sizes, and other files may displace a row. The client then
  * says whether an open file may have been cut (K7 in client/known.c). The last daemon's
@@ -342,6 +344,21 @@ static may_yield bool tell_growth(struct fuse_request *request, const struct wir
     const bool guarded = fuse_tail_at_risk(request->front, attr->ino); /* T1 in tail.c */
     bring_growth(request, attr, longer || (guarded && !known), true);
     return true;
+}
+
+/* The rights stay, since they belong to an ACL that the kernel may have. */
+void fuse_renew_size(struct fuse_front *front, struct wire_attr *attr)
+{
+    struct wire_attr now = *attr;
+    if (S_ISREG(attr->mode))
+        client_show(front->client, &now);
+    if (now.size == attr->size)
+        return;
+    attr->size = now.size;
+    attr->blocks = now.flags & ATTR_SPARSE ? attr->blocks : now.blocks; /* those are counted */
+    attr->mtime = now.mtime;
+    attr->ctime = now.ctime;
+    fuse_use_once(attr);
 }
 
 /* Files for direct I/O count also if they only read. */

@@ -51,7 +51,7 @@ bool fuse_has_size(struct fuse_front *front, uint64_t ino);
 may_yield must_check int fuse_learn_size(struct fuse_request *request);
 /* Was the last size that of fuse_note_size? The thread that has asked may still set it. */
 bool fuse_size_is_set(struct fuse_front *front, uint64_t ino);
-/* A READ has found the end of the file here. The kernel may take that for its size. */
+/* A READ of pages has found the end of the file here. The kernel may take that for its size. */
 may_yield void fuse_note_short(struct fuse_front *front, const struct client_file *file,
                                uint64_t end);
 /* May the kernel's size be greater than that? */
@@ -72,6 +72,8 @@ may_yield void fuse_push_size(struct fuse_front *front, uint64_t ino);
 /* Wait until the kernel has the greater sizes that it is being told. A new writer has to: they may
  * come without the inode's lock (G3). */
 may_yield void fuse_await_growth(struct fuse_front *front, uint64_t ino);
+/* After a wait with these attributes, and before they are told (G9). */
+void fuse_renew_size(struct fuse_front *front, struct wire_attr *attr);
 /* The answer to a question has a file's size. The kernel drops such an answer if it had to forget
  * something meanwhile, or if a program writes. So it is told a greater size in another way.
  * True: it may drop the answer, for any of these reasons. */

@@ -48,6 +48,9 @@
  * T10. link(2) asks only to check rights, and may have the lock of the root, which a visit needs.
  *     If none comes, its question brings no size. Its LINK does, as in T3 and T7.
  * T11. A writeback makes no file longer. The kernel's size may be from before a cut.
+ * T12. A question shows no room that a call is still adding. A load from there would get SIGBUS.
+ *     A store of the size would let programs in before the kernel has zeroed (T4). So it waits for
+ *     the lock.
  *
  * Crash. Spared bytes are noted in the kept memory. The next daemon has no rows of sizes, so a
  * visit looks at the kernel's size before a truncation, and before a direct write (T8).
@@ -80,20 +83,28 @@ void fuse_setter_begins(struct fuse_front *front, struct fuse_setter *setter, ui
     list_push_back(&front->setters, &setter->link);
 }
 
-/* T7 */
-static bool may_be_set(struct fuse_front *front, uint64_t ino)
+static bool has_setter(const struct fuse_front *front, uint64_t ino)
 {
     const struct fuse_setter *setter;
     list_for_each (setter, &front->setters, link) {
         if (setter->ino == ino)
             return true;
     }
-    return fuse_size_is_set(front, ino);
+    return false;
 }
 
 bool fuse_tail_has_writers(struct fuse_front *front, uint64_t ino)
 {
-    return client_is_mixed(front->client, ino) || may_be_set(front, ino);
+    return client_is_mixed(front->client, ino) || has_setter(front, ino) ||
+           fuse_size_is_set(front, ino); /* T7 */
+}
+
+bool fuse_tail_is_added(const struct fuse_request *request, const struct wire_attr *attr)
+{
+    return !PLANT(FUSE_ROOM_SHOWN_EARLY) &&
+           (fuse_latch_is_adding(request) ||
+            (has_setter(request->front, attr->ino) &&
+             attr->size > fuse_sure_size(request->front, attr->ino)));
 }
 
 bool fuse_tail_at_risk(struct fuse_front *front, uint64_t ino)
@@ -173,6 +184,7 @@ int fuse_tail_guard(struct fuse_request *request, bool by_file, bool new_rights,
     if (result < 0)
         guard.late_from = fuse_kernel_size(front, ino);
     note_late(front, ino, guard.late_from);
+    fuse_latch_has_added(request);
     *ret_guard = guard;
     return 0;
 }
@@ -410,7 +422,7 @@ static bool is_told(struct fuse_request *request, uint64_t ino, uint64_t zeroed_
         return true;
     if (!client_stores_alone(request->front->client, ino))
         return PLANT(FUSE_ADDED_UNTOLD);
-    fuse_latch(request, ino);
+    fuse_latch_adds(request, ino);
     return true;
 }
 

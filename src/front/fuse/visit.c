@@ -644,8 +644,10 @@ int fuse_visit_lookup(struct fuse_request *request, struct fuse_visit *visit)
     struct wire_attr attr;
     visit->refs++;
     int result = ask_attr(request, visit, &attr);
-    if (result == 0 && !takes_lock(visit) && visit->users > 0)
+    if (result == 0 && !takes_lock(visit) && visit->users > 0) {
         fuse_visit_awaits_drops(request->front, visit->ino);
+        fuse_renew_size(request->front, &attr);
+    }
     const bool tells = result == 0 && !takes_lock(visit) && visit->users > 0 &&
                        !fuse_tail_holds_back(request->front, &attr, visit->may_cut);
     visit->is_near |= result == 0;
