@@ -62,6 +62,9 @@ struct run {
     struct client *clients[MOUNTS];
     bool is_replaced[MOUNTS]; /* the next daemon does not serve yet */
     uint32_t kills;
+    uint32_t failovers;
+    bool is_struck; /* a server has died, and not all copies are back */
+    bool is_stormy; /* that may be so during the present file */
     struct program programs[PROGRAMS];
     struct file file;
     uint64_t links; /* a directory */

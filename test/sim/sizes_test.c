@@ -21,9 +21,10 @@
 
 enum { SEEDS = 4, NODES = 3, FILES = CALM_FILES + KILL_SCENES + 9 };
 enum { NEAR = 4, CUTS = 8 };
-enum { NO_PROCESS = 1 << 30 };     /* numbers of threads: the daemon finds none of them in /proc */
-#define STUCK_NS (4 * NS_PER_S)    /* below ENDED_NS of latch.c */
-#define SHORT_NS (50 * NS_PER_MS)  /* short_read.c may give up then */
+enum { NO_PROCESS = 1 << 30 };    /* numbers of threads: the daemon finds none of them in /proc */
+#define STUCK_NS (4 * NS_PER_S)   /* below ENDED_NS of latch.c */
+#define SHORT_NS (50 * NS_PER_MS) /* short_read.c may give up then */
+#define PAUSE_NS (15 * NS_PER_MS)
 #define KILL_NS  (400 * NS_PER_MS) /* between two kills, at most */
 
 static uint32_t below(struct run *run, uint64_t bound)
@@ -406,6 +407,42 @@ static void killer_fiber(void *arg)
     }
 }
 
+/* A busy host. Servers wait longer than this for a mount. */
+static void pauser_fiber(void *arg)
+{
+    struct run *run = arg;
+    for (const uint32_t files = run->files; run->files == files && run->file.next < CELLS;) {
+        struct sim_node *daemon = run->daemons[below(run, MOUNTS)];
+        sim_pause(daemon, true);
+        fiber_sleep(below(run, PAUSE_NS));
+        sim_pause(daemon, false);
+        fiber_sleep(below(run, 2 * PAUSE_NS));
+    }
+}
+
+/* One server at a time. */
+static void striker_fiber(void *arg)
+{
+    struct run *run = arg;
+    struct map_client *map;
+    (void)cluster_client(&run->cluster, &map);
+    for (;;) {
+        fiber_sleep(below(run, KILL_NS));
+        if (!run->is_stormy || run->file.next == CELLS)
+            continue;
+        const uint32_t server = below(run, NODES);
+        log_debug("kill", "server=%u", server);
+        run->is_struck = true;
+        run->failovers++;
+        cluster_crash(&run->cluster, server);
+        fiber_sleep(below(run, 2) ? 0 : below(run, 2 * NS_PER_S));
+        cluster_restart(&run->cluster, server);
+        while (!cluster_is_whole(&run->cluster, map))
+            fiber_sleep(START_NS);
+        run->is_struck = false;
+    }
+}
+
 /* ---- programs ------------------------------------------------------------------------------- */
 
 static void program_fiber(void *arg)
@@ -432,7 +469,7 @@ static void program_fiber(void *arg)
                 (run->file.is_log ? log_call : call)(program);
             expect(run, !kernel_was_short(run->kernels[program->mount]),
                    "a mapping has ended before a size that a program was told");
-            if (!has_kills(run)) /* kills may keep a latch until its end */
+            if (!has_kills(run) && run->failovers == 0) /* kills may keep a latch until its end */
                 run->longest_ns = MAX(run->longest_ns, env_now_ns() - began_ns);
             fiber_sleep(below(run, think_ns));
         }
@@ -531,6 +568,8 @@ static bool run_seed(uint64_t seed, bool asked)
         run->kernels[i] = kernel_new(run->hosts[i], run->daemons[i]);
     }
     perform(run, MOUNTS, run->daemons, daemon_fiber);
+    reactor_spawn(sim_node_reactor(sim_node_new(run->cluster.sim, "10.0.5.1")), "striker",
+                  striker_fiber, run);
     while (run->files < FILES && !run->failed) {
         for (uint32_t i = 0; i < MOUNTS && run->files == OLD_FILES; i++)
             kernel_be_recent(run->kernels[i]);
@@ -538,6 +577,9 @@ static bool run_seed(uint64_t seed, bool asked)
         if (has_kills(run))
             reactor_spawn(sim_node_reactor(run->hosts[0]), "killer", killer_fiber, run);
         const fiber_fn scene = sizes_scene(run->files);
+        run->is_stormy = !scene && run->files > CALM_FILES && below(run, 3) == 0;
+        if (!scene && is_recent(run) && !has_kills(run) && below(run, 3) == 0)
+            reactor_spawn(sim_node_reactor(run->hosts[0]), "pauser", pauser_fiber, run);
         set_network(run, !scene && is_recent(run) && below(run, 2));
         perform(run, scene ? MOUNTS + 1 : PROGRAMS, run->hosts, scene ? scene : program_fiber);
         perform(run, MOUNTS, run->hosts, verify_fiber);
