@@ -34,13 +34,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/mman.h>
 #include <sys/stat.h>
-#include <unistd.h>
 
 #include "base/assert.h"
-#include "base/mem.h"
-#include "front/fuse/keep.h"
 #include "kernel_internal.h"
 
 enum { NAME_BYTES = 32, LIST_BYTES = 4000, PERMISSIONS = 07777 };
@@ -328,6 +324,19 @@ int kernel_lookup(struct kernel *kernel, const struct client_place *place, uint6
     return result;
 }
 
+static int visit_inode(void *context, uint64_t ino, struct slice attribute)
+{
+    struct kernel *kernel = context;
+    struct inode *inode = inode_take(kernel, ino);
+    if (attribute.bytes == 0)
+        return (int)inode->size;
+    const struct kernel_question question = {FUSE_REMOVEXATTR, inode->ino, {attribute}};
+    lock_take(&inode->lock, true);
+    (void)kernel_ask(&kernel->device, &question, NULL, 0);
+    lock_give(&inode->lock);
+    return -1;
+}
+
 static int visit(void *context, struct slice name, struct slice attribute)
 {
     struct kernel *kernel = context;
@@ -340,16 +349,7 @@ static int visit(void *context, struct slice name, struct slice attribute)
     if (result == 0)
         learn_attr(kernel, &entry.attr, 0, asked, true);
     lock_give(&root->lock);
-    if (result < 0)
-        return -1;
-    struct inode *inode = inode_take(kernel, entry.nodeid);
-    if (attribute.bytes == 0)
-        return (int)inode->size;
-    const struct kernel_question question = {FUSE_REMOVEXATTR, inode->ino, {attribute}};
-    lock_take(&inode->lock, true);
-    (void)kernel_ask(&kernel->device, &question, NULL, 0);
-    lock_give(&inode->lock);
-    return -1;
+    return result < 0 ? -1 : visit_inode(kernel, entry.nodeid, attribute);
 }
 
 /* open_by_handle_at(2), of a node that is not known. */
@@ -665,11 +665,19 @@ int kernel_list(struct kernel *kernel, uint64_t dir, kernel_found_fn found, void
     return result;
 }
 
-/* ---- mounts --------------------------------------------------------------------------------- */
+/* ---- for kernel_mount.c --------------------------------------------------------------------- */
 
-static void forget_all(struct kernel *kernel)
+void names_serve(struct kernel_device *device)
 {
-    pages_free(kernel);
+    device->forget_attr = forget_attr;
+    device->forget_name = forget_name;
+    device->visit = visit;
+    device->visit_node = visit_node;
+    device->visit_inode = visit_inode;
+}
+
+void names_free(struct kernel *kernel)
+{
     while (!list_empty(&kernel->dentries))
         dentry_free(list_first(&kernel->dentries, struct dentry, link));
     for (uint32_t i = 0; i < INODE_BUCKETS; i++) {
@@ -679,109 +687,4 @@ static void forget_all(struct kernel *kernel)
             free(inode);
         }
     }
-    kernel_device_fini(&kernel->device);
-}
-
-struct kernel *kernel_new(struct sim_node *programs, struct sim_node *daemon)
-{
-    struct kernel *kernel = calloc(1, sizeof *kernel);
-    kernel->version = 1;
-    kernel->kept_fd = -1;
-    kernel->last_thread = 1;
-    list_init(&kernel->dentries);
-    list_init(&kernel->pages);
-    list_init(&kernel->files);
-    for (uint32_t i = 0; i < INODE_BUCKETS; i++)
-        list_init(&kernel->inodes[i]);
-    kernel_device_init(&kernel->device, programs, daemon);
-    return kernel;
-}
-
-void kernel_free(struct kernel *kernel)
-{
-    forget_all(kernel);
-    for (uint32_t i = 0; i < kernel->memory_count; i++)
-        munmap(kernel->memories[i], sizeof *kernel->memories[i]);
-    free(kernel->memories);
-    if (kernel->kept_fd >= 0)
-        close(kernel->kept_fd);
-    free(kernel);
-}
-
-/* fd -1: nobody else gets this memory. */
-static void open_memory(struct kernel *kernel, int fd)
-{
-    const struct fuse_keep_fds fds = {.memory = fd, .keeper = -1};
-    if (fuse_keep_open(&fds, &kernel->keep) < 0)
-        abort();
-    kernel->memories =
-        realloc(kernel->memories, (kernel->memory_count + 1) * sizeof kernel->memories[0]);
-    kernel->memories[kernel->memory_count++] = kernel->keep->memory;
-}
-
-struct client_kept *kernel_keep(struct kernel *kernel)
-{
-    if (kernel->kept_fd < 0)
-        kernel->kept_fd = memfd_create("kept", MFD_CLOEXEC);
-    assert(kernel->kept_fd >= 0);
-    open_memory(kernel, kernel->kept_fd);
-    struct client_kept *kept = fuse_keep_client(kernel->keep);
-    kept->secret = kept->secret ? kept->secret : env_entropy_u64() | 1;
-    return kept;
-}
-
-void kernel_kill_daemon(struct kernel *kernel)
-{
-    sim_node_crash(kernel->device.daemon);
-    kernel_device_orphan(&kernel->device);
-    if (kernel->memory_count > 1) /* notifiers use the first mapping */
-        munmap(kernel->memories[--kernel->memory_count], sizeof(struct keep_memory));
-    sim_node_restart(kernel->device.daemon);
-}
-
-static struct fuse_front *front_new(struct kernel *kernel, struct client *client)
-{
-    const struct fuse_options options = {.mountpoint = "/mnt", .keep = kernel->keep};
-    kernel->front = mem_zalloc(sizeof *kernel->front); /* lives as long as the daemon */
-    fuse_front_init(kernel->front, client, &options);
-    kernel->front->direct_maps = kernel->is_recent;
-    kernel->device.calls = kernel->kept_fd < 0 ? NULL : &kernel->memories[0]->calls;
-    kernel->device.life = kernel->keep->memory->client.life;
-    return kernel->front;
-}
-
-void kernel_resume(struct kernel *kernel, struct client *client)
-{
-    struct fuse_front *front = front_new(kernel, client);
-    front->devices[0] = &kernel->device.base;
-    fuse_through_resume(&front->through);
-    fuse_keep_resume(front);
-    fuse_channel_start(front, &kernel->device.base);
-}
-
-void kernel_be_recent(struct kernel *kernel)
-{
-    kernel->is_recent = true;
-    kernel->front->direct_maps = true;
-}
-
-uint64_t kernel_forgets(const struct kernel *kernel)
-{
-    return kernel->device.notices;
-}
-
-void kernel_mount(struct kernel *kernel, struct client *client)
-{
-    if (kernel->kept_fd < 0)
-        open_memory(kernel, -1);
-    struct sim_node *programs = kernel->device.programs, *daemon = kernel->device.daemon;
-    forget_all(kernel);
-    kernel_device_init(&kernel->device, programs, daemon);
-    kernel->device.forget_attr = forget_attr;
-    kernel->device.forget_name = forget_name;
-    kernel->device.visit = visit;
-    kernel->device.visit_node = visit_node;
-    pages_serve(&kernel->device);
-    kernel->device.context = kernel;
-    fuse_channel_start(front_new(kernel, client), &kernel->device.base);
 }

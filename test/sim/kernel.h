@@ -26,6 +26,10 @@ may_yield void kernel_resume(struct kernel *kernel, struct client *client);
 void kernel_kill_daemon(struct kernel *kernel);
 /* From now on it is Linux 6.17 or later (P11 and P12 in kernel_pages.c). No file is open. */
 void kernel_be_recent(struct kernel *kernel);
+/* Do all visits go by handles, as those of root? Else they go by names if they can. */
+void kernel_use_handles(struct kernel *kernel, bool uses);
+/* Thousands of other files were used, so the daemon has lost this one's row of sizes. */
+void kernel_displace(struct kernel *kernel, uint64_t ino);
 /* How often the daemon of this mount has told it to forget something. */
 uint64_t kernel_forgets(const struct kernel *kernel);
 /* From now on, a load before this place must not get SIGBUS. 0 ends that, as a cut does. */
@@ -78,6 +82,8 @@ void kernel_stall_stores(struct kernel *kernel, uint64_t ns);
 void kernel_stall_visits(struct kernel *kernel, uint64_t ns);
 /* Write changed pages back, as the kernel's flusher does at any time. */
 may_yield int kernel_write_back(struct kernel_file *file);
+/* Memory is short: pages of the file go, unless they are changed or in use. */
+void kernel_reclaim(struct kernel_file *file);
 may_yield int kernel_close(struct kernel_file *file);
 may_yield int kernel_fsync(struct kernel_file *file);
 may_yield int kernel_write(struct kernel_file *file, uint64_t offset, struct slice bytes);
@@ -85,6 +91,9 @@ may_yield int kernel_truncate(struct kernel_file *file, uint64_t size);
 /* Make room for the file's first bytes. */
 may_yield int kernel_fallocate(struct kernel_file *file, uint64_t bytes);
 may_yield int kernel_punch(struct kernel_file *file, uint64_t offset, uint64_t bytes);
+/* copy_file_range(2) of the first bytes of another file. -EOPNOTSUPP: Linux would go by pages. */
+may_yield int kernel_copy(struct kernel_file *from, struct kernel_file *to, uint64_t offset,
+                          uint32_t bytes);
 /* lseek(SEEK_END): the size, or -errno. fiber_work names the thread. */
 may_yield int kernel_seek_end(struct kernel_file *file);
 /* read(2), and a load and a store through a shared mapping. The bytes lie within one page.

@@ -24,6 +24,7 @@ struct message {
     kernel_call_fn call; /* of kernel_call */
     struct waitq wait;   /* of the side that sent it */
     uint64_t unique;
+    uint64_t ino;           /* of a visit by its handle; or 0 */
     struct fuse_call noted; /* what the notifier notes of it, */
     struct fuse_call *row;  /* and where */
     bool is_answered;
@@ -314,18 +315,24 @@ static int64_t device_notify(struct fuse_device *base, const struct iovec *parts
 static void visit_fiber(void *arg)
 {
     struct message *message = arg;
+    const struct kernel_device *device = message->device;
     const size_t name_bytes = strlen((const char *)message->data) + 1;
+    const struct slice attribute =
+        slice_of(message->data + name_bytes, message->bytes - name_bytes);
     if (notifier_begins(message))
-        message->result = message->device->visit(
-            message->device->context, slice_of(message->data, name_bytes),
-            slice_of(message->data + name_bytes, message->bytes - name_bytes));
+        message->result =
+            message->ino
+                ? device->visit_inode(device->context, message->ino, attribute)
+                : device->visit(device->context, slice_of(message->data, name_bytes), attribute);
     notifier_ends(message);
 }
 
-static int visit_name(struct kernel_device *device, const char *name, const char *attribute,
+static int visit_file(struct kernel_device *device, const struct fuse_errand *errand,
                       struct fuse_call noted)
 {
+    const char *name = errand->name ? errand->name : "", *attribute = errand->attribute;
     struct message *message = message_new(device);
+    message->ino = device->has_handles ? errand->node : 0;
     message->noted = noted;
     add(message, name, strlen(name) + 1);
     add(message, attribute, attribute ? strlen(attribute) + 1 : 0);
@@ -363,14 +370,13 @@ void kernel_call(struct kernel_device *device, kernel_call_fn call, uint64_t nod
     call_noted(device, call, node, (struct fuse_call){0});
 }
 
-/* Files are found by their names, as without CAP_DAC_READ_SEARCH. */
 static int64_t device_visit(struct fuse_device *base, const struct fuse_errand *errand)
 {
     struct kernel_device *device = container_of(base, struct kernel_device, base);
     const struct fuse_call noted = {device->life, errand->brings_size ? errand->node : 0,
                                     FUSE_CHANGES_PAGES};
-    if (errand->name)
-        return visit_name(device, errand->name, errand->attribute, noted);
+    if (device->has_handles ? errand->attribute || errand->peeks : errand->name != NULL)
+        return visit_file(device, errand, noted);
     call_noted(device, device->visit_node, errand->handle, noted);
     return -1;
 }

@@ -34,7 +34,10 @@ struct kernel_device {
     /* As struct fuse_device.visit. Both end with a 0, or the attribute is empty. Returns the
      * size that the kernel has afterwards, or -1. */
     may_yield int (*visit)(void *context, struct slice name, struct slice attribute);
+    /* By a handle: a look at that node, or else a lock or a peek at the inode. Returns as above. */
     may_yield void (*visit_node)(void *context, uint64_t node);
+    may_yield int (*visit_inode)(void *context, uint64_t ino, struct slice attribute);
+    bool has_handles; /* for all visits, as with CAP_DAC_READ_SEARCH */
     void *context;
 };
 

@@ -2,7 +2,7 @@
 #ifndef CFS_TEST_SIM_KERNEL_INTERNAL_H
 #define CFS_TEST_SIM_KERNEL_INTERNAL_H
 
-/* Between kernel.c and kernel_pages.c. */
+/* Between kernel.c, kernel_pages.c and kernel_mount.c. */
 
 #include "kernel.h"
 #include "kernel_device.h"
@@ -71,6 +71,10 @@ void inode_outdate(struct kernel *kernel, uint64_t ino);
 /* Ask for its attributes if their time is over. 0 or -errno. */
 may_yield int inode_refresh(struct kernel *kernel, uint64_t ino, const struct fuse_getattr_in *in,
                             struct fuse_attr *ret_attr);
+/* Set the device's hooks for names, attributes and visits. */
+void names_serve(struct kernel_device *device);
+/* All names and inodes. */
+void names_free(struct kernel *kernel);
 
 /* Drop the pages that have bytes of from..to. */
 may_yield void pages_drop(struct kernel *kernel, struct inode *inode, uint64_t from, uint64_t to);

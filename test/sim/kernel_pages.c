@@ -30,6 +30,7 @@
  * P12. A writeback begins by zeroing its page behind the kernel's size. It spares the bytes of a
  *      write that is under way, though some kernels do not (grow_zeroes in test/kernel).
  * P13. A READ may also be for the next page, if that is not there.
+ * P14. A copy throws away all pages that it has touched, after its answer.
  *
  * Not here. A fault of Linux: who has taken an answer with another size may stand still before he
  * zeroes the rest of the last page (test/kernel shows it). Only visits do so here. */
@@ -448,6 +449,18 @@ int kernel_write_back(struct kernel_file *file)
     return pages_write_back(file, 0, UINT64_MAX);
 }
 
+void kernel_reclaim(struct kernel_file *file)
+{
+    for (uint32_t index = 0; index < KERNEL_PAGES; index++) {
+        struct page *page = file->inode->pages[index];
+        if (!page || page->refs > 1 || page->dirty)
+            continue;
+        kernel_trace(&file->kernel->device, file->inode->ino, "reclaims page=%u", index);
+        file->inode->pages[index] = NULL;
+        page_put(page);
+    }
+}
+
 static bool is_written_back(const struct inode *inode)
 {
     for (uint32_t index = 0; index < KERNEL_PAGES; index++) {
@@ -621,6 +634,35 @@ int kernel_punch(struct kernel_file *file, uint64_t offset, uint64_t bytes)
     file->inode->until_ns = 0;
     lock_give(&file->inode->lock);
     return result;
+}
+
+/* P14 */
+int kernel_copy(struct kernel_file *from, struct kernel_file *to, uint64_t offset, uint32_t bytes)
+{
+    struct inode *inode = to->inode;
+    const struct fuse_copy_file_range_in in = {.fh_in = from->fh,
+                                               .nodeid_out = inode->ino,
+                                               .fh_out = to->fh,
+                                               .off_out = offset,
+                                               .len = bytes};
+    const struct kernel_question question = {
+        FUSE_COPY_FILE_RANGE, from->inode->ino, {slice_of(&in, sizeof in)}};
+    struct fuse_write_out out;
+    lock_take(&inode->lock, true);
+    int result = pages_write_back(to, offset, UINT64_MAX);
+    inode->resizes = offset + bytes > inode->size;
+    if (result == 0)
+        result = kernel_ask(&to->kernel->device, &question, &out, sizeof out);
+    if (result >= 0) {
+        assert(out.size == bytes);
+        stall();
+        pages_zero(to->kernel, inode, round_down(offset, PAGE), round_up(offset + bytes, PAGE));
+        zero_up_to(to, inode->size, offset);
+        grow(to->kernel, inode, offset + bytes, "copy");
+    }
+    inode->resizes = false;
+    lock_give(&inode->lock);
+    return MIN(result, 0);
 }
 
 /* P11 */

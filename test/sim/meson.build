@@ -42,7 +42,7 @@ test('sim-exports', executable('exports_test', files('exports_test.c'), include_
 test('sim-nfs', executable('nfs_test', xdr_headers, files('nfs_test.c'), include_directories: inc,
   link_with: [front_nfs_lib] + sim_libs, dependencies: [scenes, isal, xxhash, tirpc]), suite: 'unit', timeout: 120)
 world_lib = static_library('world', files('atlas.c', 'blackout.c', 'cell.c', 'changes.c', 'everything.c',
-  'files.c', 'files_lossy.c', 'kernel.c', 'kernel_device.c', 'kernel_pages.c', 'linear.c', 'load_append.c', 'load_durable.c',
+  'files.c', 'files_lossy.c', 'kernel.c', 'kernel_device.c', 'kernel_mount.c', 'kernel_pages.c', 'linear.c', 'load_append.c', 'load_durable.c',
   'load_copies.c', 'load_entries.c', 'load_fill.c', 'load_files.c', 'load_locks.c', 'load_misses.c', 'load_mounts.c', 'load_names.c', 'load_packs.c', 'load_readers.c', 'load_scratch.c', 'load_snapshots.c', 'load_split.c',
   'load_stranger.c', 'load_tail.c', 'load_tier.c', 'load_trash.c', 'load_users.c', 'names.c', 'reach.c', 'readers.c',
   'rights.c', 'run.c', 'scenario.c', 'stalls.c', 'upgrade.c',

@@ -34,6 +34,8 @@ struct file {
     bool has_more;           /* than reach, perhaps: a fallocate has overtaken a cut */
     bool is_log;             /* programs append at once. Only sizes are judged, */
     uint32_t logged;         /* and it has so many cells for sure */
+    bool copies;             /* programs also write by copy_file_range */
+    bool is_crowded;         /* other files take its pages and its row */
     bool adds;               /* programs call ftruncate and fallocate */
     uint32_t cuts;           /* that programs may still make */
     uint32_t calls_per_open; /* on average */
@@ -49,7 +51,8 @@ struct program {
     uint32_t flags;
     uint32_t own; /* the cell that it has written last */
     struct kernel_file *file;
-    bool is_linked; /* it has a name in run->links */
+    uint64_t source; /* the file from which it copies; or 0 */
+    bool is_linked;  /* it has a name in run->links */
     bool done;
 };
 

@@ -100,6 +100,34 @@ void sizes_look(struct program *program, uint32_t index, bool maps)
     run->reads++;
 }
 
+/* By way of a file of its own. Errors of kernel_copy. */
+static may_yield int copy_cell(struct program *program, uint64_t offset, struct slice bytes)
+{
+    struct run *run = program->run;
+    struct kernel *kernel = run->kernels[program->mount];
+    const char name = (char)('A' + (program - run->programs));
+    const struct client_place place = {run->links, slice_of(&name, 1)};
+    struct kernel_file *source;
+    int result =
+        program->source ? 0 : kernel_make(kernel, &place, S_IFREG | 0644, &program->source);
+    if (result == 0)
+        result = kernel_open(kernel, program->source, O_RDWR, &source);
+    if (result < 0)
+        return result;
+    CHECK(kernel_write(source, 0, bytes));
+    result = kernel_copy(source, program->file, offset, bytes.bytes);
+    CHECK(kernel_close(source));
+    return result;
+}
+
+static may_yield int write_cell(struct program *program, uint64_t offset, struct slice bytes)
+{
+    const bool copies =
+        program->run->file.copies && !(program->flags & O_APPEND) && below(program->run, 2);
+    const int result = copies ? copy_cell(program, offset, bytes) : -EOPNOTSUPP;
+    return result == -EOPNOTSUPP ? kernel_write(program->file, offset, bytes) : result;
+}
+
 void sizes_change(struct program *program, bool maps)
 {
     struct run *run = program->run;
@@ -109,8 +137,9 @@ void sizes_change(struct program *program, bool maps)
     cell_fill(bytes, cell->begun, program->own);
     log_debug("change", "thread=%x at=%u maps=%d stamp=%u", program->thread,
               program->own * CELL_BYTES, maps, cell->begun);
-    CHECK((maps ? kernel_store : kernel_write)(program->file, program->own * CELL_BYTES,
-                                               slice_of(bytes, sizeof bytes)));
+    const uint64_t offset = (uint64_t)program->own * CELL_BYTES;
+    CHECK(maps ? kernel_store(program->file, offset, slice_of(bytes, sizeof bytes))
+               : write_cell(program, offset, slice_of(bytes, sizeof bytes)));
     cell->ended = cell->begun;
 }
 
@@ -445,6 +474,15 @@ static void striker_fiber(void *arg)
 
 /* ---- programs ------------------------------------------------------------------------------- */
 
+static void crowd_out(struct program *program)
+{
+    struct run *run = program->run;
+    if (below(run, 2))
+        kernel_reclaim(program->file);
+    else if (!run->is_replaced[program->mount])
+        kernel_displace(run->kernels[program->mount], run->file.ino);
+}
+
 static void program_fiber(void *arg)
 {
     static const uint32_t modes[] = {O_RDWR, O_RDWR, O_RDONLY, O_WRONLY};
@@ -471,6 +509,8 @@ static void program_fiber(void *arg)
                    "a mapping has ended before a size that a program was told");
             if (!has_kills(run) && run->failovers == 0) /* kills may keep a latch until its end */
                 run->longest_ns = MAX(run->longest_ns, env_now_ns() - began_ns);
+            if (run->file.is_crowded && below(run, 4) == 0)
+                crowd_out(program);
             fiber_sleep(below(run, think_ns));
         }
         CHECK(run->failed ? 0 : kernel_close(program->file));
@@ -484,11 +524,15 @@ static void make_fiber(void *arg)
     struct run *run = program->run;
     const char name = file_name(run->files++);
     const struct client_place place = {CFS_ROOT_INO, slice_of(&name, 1)};
-    run->file =
-        (struct file){.is_log = is_recent(run) && run->files % 4 == 3 && !sizes_scene(run->files),
-                      .adds = run->files <= SCENES || run->files % 3 != 0,
-                      .cuts = run->files % 5 < 2 ? CUTS << below(run, 3) : 0,
-                      .calls_per_open = below(run, 3) ? 20 : 3};
+    const bool varies = is_recent(run) && !sizes_scene(run->files);
+    for (uint32_t i = 0; i < MOUNTS && varies; i++)
+        kernel_use_handles(run->kernels[i], below(run, 2));
+    run->file = (struct file){.is_log = varies && run->files % 4 == 3,
+                              .copies = varies && below(run, 3) == 0,
+                              .is_crowded = varies && below(run, 3) == 0,
+                              .adds = run->files <= SCENES || run->files % 3 != 0,
+                              .cuts = run->files % 5 < 2 ? CUTS << below(run, 3) : 0,
+                              .calls_per_open = below(run, 3) ? 20 : 3};
     CHECK(kernel_make(run->kernels[program->mount], &place, S_IFREG | 0644, &run->file.ino));
     if (run->files == OLD_FILES + 1)
         CHECK(kernel_make(run->kernels[program->mount],

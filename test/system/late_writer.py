@@ -18,6 +18,7 @@ from cluster import Cluster, check, run, wait_for
 from forks import await_sleep, end, start, state, stopped
 
 PAGE = mmap.PAGESIZE
+ROOM_AT = 2 * PAGE
 STALL_S = 0.15  # a busy machine may hide the fault, but cannot fail the test
 
 
@@ -152,6 +153,42 @@ def late_adder(demo, core, paths, add, leased):
         os.close(fd)
 
 
+def late_room(demo, core, path, add):
+    """The same call stands still. Another program here asks for the size, and stores into the new room (T12)."""
+    source = os.open(f"{path}-from", os.O_RDWR | os.O_CREAT)
+    os.pwrite(source, bytes(PAGE), 0)
+    fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_TRUNC)
+    os.pwrite(fd, b"a" * ROOM_AT, 0)
+    os.fsync(source)
+    os.fsync(fd)
+    (begun, has_begun), (added, has_added) = os.pipe(), os.pipe()
+
+    def add_there():
+        os.sched_setaffinity(0, {core})
+        add(fd, source)
+
+    def store():
+        wait_for(lambda: os.fstat(fd).st_size == ROOM_AT + PAGE, 30, "the new size", step=0.001)
+        with mmap.mmap(fd, ROOM_AT + PAGE) as mapped:
+            mapped[ROOM_AT] = ord("A")
+
+    with stopped(demo.pid(1)):
+        adder = start(add_there)
+        await_sleep(adder)
+        time.sleep(STALL_S / 5)  # the daemon has answered the questions before the call, most likely
+        occupier = start(lambda: occupy(core, has_begun, added))
+        os.read(begun, 1)
+    try:
+        end(start(store), "a store before the size that fstat has told")
+        end(adder, "the call that adds room")
+    finally:
+        os.write(has_added, b"!")
+    end(occupier, "the real-time process")
+    check(os.pread(fd, 2, ROOM_AT) == b"A\0", "the store is in the file")
+    for each in (source, fd, begun, has_begun, added, has_added):
+        os.close(each)
+
+
 def other_askers(paths):
     """Calls that ask to check rights get new ones beside a new size. None waits for its own lock."""
     here, there = (os.open(path, os.O_RDWR | os.O_CREAT | os.O_TRUNC) for path in paths)
@@ -231,6 +268,9 @@ def test():
         for add in (lambda fd: os.ftruncate(fd, 200), lambda fd: os.posix_fallocate(fd, 0, 200), zero_range):
             for leased in (False, True):
                 late_adder(demo, core, [f"{path}-added" for path in paths], add, leased)
+        for add in (lambda fd, source: os.ftruncate(fd, ROOM_AT + PAGE), lambda fd, source: os.posix_fallocate(fd, ROOM_AT, PAGE),
+                    lambda fd, source: os.copy_file_range(source, fd, PAGE, 0, ROOM_AT)):
+            late_room(demo, core, f"{paths[0]}-room", add)
         other_askers([f"{path}-asked" for path in paths])
         link_after_cut([f"{path}-cut" for path in paths])
         if os.geteuid() == 0:

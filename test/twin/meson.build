@@ -9,6 +9,6 @@ foreach fault : ['none', 'stale', 'append', 'create', 'list']
     meson.current_build_dir()], suite: 'unit', timeout: 120)
 endforeach
 # Programs that work on one file at once; see crew.h.
-foreach name : ['cells', 'ends']
+foreach name : ['cells', 'ends', 'room']
   executable(name, files(name + '.c', 'crew.c'), include_directories: inc, link_with: base_lib)
 endforeach
