@@ -17,14 +17,15 @@
  * X2. A name counts as leaving for a lease after the end. A LOOKUP from before may be under way,
  *     and its lease counts from then.
  *
- * Crash. The next daemon does not know of the calls that the last one has answered.
+ * Crash. Doubtful calls are noted in the kept memory, so the next daemon goes on with them.
  *
  * Limits. Some kernels from 6.19 to 7.1 take no lock for a name that they lack. A call then counts
- * as ended when the probe is sent. */
+ * as ended when the probe is sent. Calls beyond FUSE_DOUBTS end with their daemon. Each of them is
+ * the last one of its thread and of its directory. */
 #include "front/fuse/ending.h"
 
 #include "base/mem.h"
-#include "front/fuse/fuse_internal.h"
+#include "front/fuse/keep.h"
 
 #define NO_NAME ".claudefs-has-the-call-ended"
 
@@ -37,11 +38,9 @@ struct fuse_ending {
     struct list doubtful;    /* in endings.doubtful, or in no list */
     struct timer timer;      /* for the probe; after the end, for X2 */
     struct fuse_front *front;
-    enum fuse_ending_kind kind;
-    uint64_t unique; /* of its request */
-    uint64_t dir;    /* the node that the call has locked */
-    uint32_t thread; /* 0 in another namespace of processes */
-    bool is_probed;  /* the probe's fiber ends it */
+    struct fuse_doubt call;
+    struct fuse_doubt *kept; /* its row while it is doubtful; or NULL */
+    bool is_probed;          /* the probe's fiber ends it */
     bool has_ended;
 };
 
@@ -55,14 +54,14 @@ void fuse_endings_init(struct fuse_endings *endings)
 static void ending_free(struct fuse_ending *ending)
 {
     timer_cancel(&ending->timer);
-    htable_remove(&ending->front->endings.by_key[ending->kind], &ending->node);
+    htable_remove(&ending->front->endings.by_key[ending->call.kind], &ending->node);
     mem_free(ending);
 }
 
 /* X2. A program may rename one name again and again. Only the last end counts. */
 static void linger(struct fuse_ending *ending)
 {
-    struct htable *table = &ending->front->endings.by_key[ending->kind];
+    struct htable *table = &ending->front->endings.by_key[ending->call.kind];
     for (struct htable_node *node = htable_first(table, ending->node.hash); node;) {
         struct fuse_ending *other = container_of(node, struct fuse_ending, node);
         node = htable_next(node);
@@ -75,10 +74,13 @@ static void linger(struct fuse_ending *ending)
 static void end(struct fuse_ending *ending)
 {
     list_remove(&ending->doubtful);
+    if (ending->kept)
+        ending->kept->dir = 0;
+    ending->kept = NULL;
     ending->has_ended = true;
     if (ending->is_probed)
         return;
-    if (ending->kind == FUSE_LEAVES_NAME)
+    if (ending->call.kind == FUSE_LEAVES_NAME)
         linger(ending);
     else
         ending_free(ending);
@@ -88,7 +90,7 @@ static may_yield void probe_fiber(void *arg)
 {
     struct fuse_ending *ending = arg;
     struct fuse_notice *notice =
-        fuse_forget_name(ending->front, ending->dir, slice_of(NO_NAME, sizeof NO_NAME - 1), 0);
+        fuse_forget_name(ending->front, ending->call.dir, slice_of(NO_NAME, sizeof NO_NAME - 1), 0);
     (void)fuse_notice_await(notice, 0); /* as long as the thread stands still */
     fuse_notice_put(notice);
     ending->is_probed = false;
@@ -109,12 +111,22 @@ static void timer_due(struct timer *timer)
 /* A request that has its answer tells nothing: it may be older than the call. */
 static bool is_later(const struct fuse_request *request, const struct fuse_ending *ending)
 {
-    return !request->replied && request->head.unique != ending->unique;
+    return !request->replied && request->head.unique != ending->call.unique;
 }
 
 static bool is_of_thread(const struct fuse_ending *ending, const struct fuse_request *request)
 {
-    return ending->thread != 0 && ending->thread == request->head.pid;
+    return ending->call.thread != 0 && ending->call.thread == request->head.pid;
+}
+
+static struct fuse_ending *ending_new(struct fuse_front *front, struct fuse_doubt call)
+{
+    struct fuse_ending *ending = mem_alloc(sizeof *ending);
+    *ending = (struct fuse_ending){.front = front, .call = call};
+    list_init(&ending->doubtful);
+    timer_init(&ending->timer, timer_due);
+    htable_insert(&front->endings.by_key[call.kind], &ending->node, call.key);
+    return ending;
 }
 
 struct fuse_ending *fuse_ending_new(const struct fuse_request *request, enum fuse_ending_kind kind,
@@ -124,29 +136,50 @@ struct fuse_ending *fuse_ending_new(const struct fuse_request *request, enum fus
     struct fuse_ending *ending, *after;
     list_for_each_safe (ending, after, &endings->doubtful, doubtful) {
         if (is_later(request, ending) &&
-            (is_of_thread(ending, request) || ending->dir == request->node))
+            (is_of_thread(ending, request) || ending->call.dir == request->node))
             end(ending);
     }
-    ending = mem_alloc(sizeof *ending);
-    *ending = (struct fuse_ending){.front = request->front,
-                                   .kind = kind,
-                                   .unique = request->head.unique,
-                                   .dir = request->node,
-                                   .thread = request->head.pid};
-    list_init(&ending->doubtful);
-    timer_init(&ending->timer, timer_due);
-    htable_insert(&endings->by_key[kind], &ending->node, key);
-    return ending;
+    return ending_new(request->front, (struct fuse_doubt){request->node, key, request->head.unique,
+                                                          request->head.pid, kind});
+}
+
+/* NULL: no row is free. */
+static struct fuse_doubt *keep_doubt(const struct fuse_ending *ending)
+{
+    struct fuse_doubt *rows = ending->front->options.keep->memory->doubts, call = ending->call;
+    for (struct fuse_doubt *row = rows; row < rows + FUSE_DOUBTS; row++) {
+        if (row->dir != 0)
+            continue;
+        call.dir = 0;
+        *row = call;
+        __atomic_store_n(&row->dir, ending->call.dir, __ATOMIC_RELEASE); /* M3 in keep.c */
+        return row;
+    }
+    return NULL;
+}
+
+static void doubt(struct fuse_ending *ending, struct fuse_doubt *kept)
+{
+    ending->kept = kept;
+    list_push_back(&ending->front->endings.doubtful, &ending->doubtful);
+    timer_arm(&ending->timer, env_now_ns() + probe_ns[ending->call.kind]);
 }
 
 void fuse_ending_follows(struct fuse_ending *ending, bool happens)
 {
-    if (!happens) {
+    if (happens)
+        doubt(ending, keep_doubt(ending));
+    else
         ending_free(ending);
-        return;
+}
+
+void fuse_endings_resume(struct fuse_front *front)
+{
+    struct fuse_doubt *rows = front->options.keep->memory->doubts;
+    for (struct fuse_doubt *row = rows; row < rows + FUSE_DOUBTS; row++) {
+        if (row->dir != 0)
+            doubt(ending_new(front, *row), row);
     }
-    list_push_back(&ending->front->endings.doubtful, &ending->doubtful);
-    timer_arm(&ending->timer, env_now_ns() + probe_ns[ending->kind]);
 }
 
 bool fuse_is_ending(const struct fuse_request *request, enum fuse_ending_kind kind, uint64_t key)

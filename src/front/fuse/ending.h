@@ -17,6 +17,16 @@ enum fuse_ending_kind {
     FUSE_ENDING_KINDS
 };
 
+/* A call that has succeeded, and is not known to have ended. It lies in the kept memory. */
+struct fuse_doubt {
+    uint64_t dir; /* the node that the call has locked; written last; 0: the row is free */
+    uint64_t key;
+    uint64_t unique; /* of its request */
+    uint32_t thread; /* 0 in another namespace of processes */
+    enum fuse_ending_kind kind;
+};
+enum { FUSE_DOUBTS = 4096 };
+
 struct fuse_endings {
     struct htable by_key[FUSE_ENDING_KINDS];
     struct list doubtful; /* that have succeeded, and are not known to have ended */
@@ -26,6 +36,8 @@ struct fuse_endings {
 struct fuse_ending;
 
 void fuse_endings_init(struct fuse_endings *endings);
+/* Go on with the calls that an earlier daemon has answered. */
+void fuse_endings_resume(struct fuse_front *front);
 /* Before the verb of an UNLINK or a RENAME. The caller passes the result to fuse_ending_follows. */
 struct fuse_ending *fuse_ending_new(const struct fuse_request *request, enum fuse_ending_kind kind,
                                     uint64_t key);

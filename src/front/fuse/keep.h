@@ -24,7 +24,7 @@ enum {
     KEEP_CLOSED = 1024,   /* more than a client has to tell, unless a group is silent */
     KEEP_CRASHES_MAX = 3, /* then a request is answered with EIO */
     KEEP_WRITTEN = 4096,  /* above all errors */
-    KEEP_VERSION = 28,    /* of these structs: +1 with each change of a field */
+    KEEP_VERSION = 29,    /* of these structs: +1 with each change of a field */
 };
 
 enum keep_state {
@@ -94,6 +94,7 @@ struct keep_memory {
     struct fuse_acls acls;
     struct fuse_spares spares;
     struct fuse_calls calls;
+    struct fuse_doubt doubts[FUSE_DOUBTS];
     struct client_opened closed[KEEP_CLOSED]; /* the last ones, in a ring */
     struct keep_request requests[KEEP_REQUESTS];
     struct keep_file files[KEEP_FILES];

@@ -148,6 +148,7 @@ void fuse_keep_resume(struct fuse_front *front)
     fiber_spawn("fuse-pages", pages_fiber, front);
     closed_tell(front);
     fuse_tries_resume(front);
+    fuse_endings_resume(front);
     for (uint32_t number = 0; number < KEEP_REQUESTS; number++) {
         if (keep->bufs[number].refs > 0)
             client_work_reserve(front->client, &keep->memory->works[number]);

@@ -141,8 +141,29 @@ static void late_unlink_body(void)
     CHECK(look_up("kept") && test.forgotten == 0 && test.probes == 1 && test.visits == 0);
 }
 
+/* The last daemon's tables are gone, and so are its timers. */
+static void next_daemon_body(void)
+{
+    begin();
+    const uint64_t ino = make("kept");
+    link_here(ino, "lost");
+    test.is_locked = true;
+    unlink_here("lost");
+    test.front.leaves = true;
+    fiber_sleep(NS_PER_S);
+    test.front.leaves = false;
+    fuse_endings_init(&test.front.endings);
+    fuse_endings_resume(&test.front);
+    fiber_sleep(10 * NS_PER_S);
+    CHECK(look_up("kept") && test.forgotten == ino);
+    unlock();
+    CHECK(look_up("kept") && test.forgotten == 0 && test.probes == 1);
+    CHECK(test.front.options.keep->memory->doubts[0].dir == 0);
+}
+
 static void answers_are_dropped_until_the_end(void **state)
 {
+    fake_play(25, next_daemon_body);
     fake_play(25, late_unlink_body);
 }
 
