@@ -113,7 +113,7 @@ static may_yield int visit(struct fuse_front *front, uint64_t ino, uint64_t end_
     uint64_t began_ns;
     int result;
     fuse_drop_begins(front, &drop, ino);
-    drop.by_visit = true;
+    drop.kind = FUSE_DROP_BY_VISIT;
     do {
         began_ns = env_now_ns();
         result =

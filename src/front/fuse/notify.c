@@ -368,7 +368,7 @@ void fuse_clear_pages(struct fuse_request *request, uint64_t ino)
 {
     struct fuse_drop drop;
     fuse_drop_begins(request->front, &drop, ino);
-    drop.clears = true;
+    drop.kind = FUSE_DROP_CLEARS;
     (void)drop_pages(request->front, request->device, (struct fuse_span){ino, 0, UINT64_MAX, 0});
     fuse_drop_ends(request->front, &drop);
 }
@@ -377,7 +377,7 @@ void fuse_drop_for_open(struct fuse_request *request)
 {
     struct fuse_drop drop;
     fuse_drop_begins(request->front, &drop, request->head.nodeid);
-    drop.for_open = true;
+    drop.kind = FUSE_DROP_FOR_OPEN;
     fuse_forget_pages(request, drop.ino, 0, 0);
     fuse_drop_ends(request->front, &drop);
 }
@@ -543,7 +543,7 @@ uint64_t *fuse_named_ns(struct fuse_front *front, uint64_t ino)
 
 void fuse_drop_begins(struct fuse_front *front, struct fuse_drop *drop, uint64_t ino)
 {
-    *drop = (struct fuse_drop){.ino = ino};
+    *drop = (struct fuse_drop){.ino = ino, .kind = FUSE_DROP_PLAIN};
     list_push_back(&front->drops, &drop->link);
 }
 
@@ -553,56 +553,41 @@ void fuse_drop_ends(struct fuse_front *front, struct fuse_drop *drop)
     waitq_wake_all(&front->dropped);
 }
 
-static bool is_dropping(const struct fuse_front *front, uint64_t ino, bool but_visits)
+/* kinds: a set of enum fuse_drop_kind. */
+static bool is_dropping(const struct fuse_front *front, uint64_t ino, uint32_t kinds)
 {
     const struct fuse_drop *drop;
     list_for_each (drop, &front->drops, link) {
-        if (drop->ino == ino && !(but_visits && drop->by_visit))
+        if (drop->ino == ino && (drop->kind & kinds))
             return true;
     }
     return false;
+}
+
+static may_yield void await_drops(struct fuse_front *front, uint64_t ino, uint32_t kinds)
+{
+    while (is_dropping(front, ino, kinds))
+        (void)waitq_wait(&front->dropped, 0); /* its pages are locked by requests that we serve */
 }
 
 bool fuse_is_clearing(const struct fuse_front *front, uint64_t ino)
 {
-    const struct fuse_drop *drop;
-    list_for_each (drop, &front->drops, link) {
-        if (drop->ino == ino && drop->clears)
-            return true;
-    }
-    return false;
-}
-
-static bool drops_for_open(const struct fuse_front *front, uint64_t ino)
-{
-    const struct fuse_drop *drop;
-    list_for_each (drop, &front->drops, link) {
-        if (drop->ino == ino && drop->for_open)
-            return true;
-    }
-    return false;
+    return is_dropping(front, ino, FUSE_DROP_CLEARS);
 }
 
 void fuse_await_open_drops(struct fuse_request *request)
 {
-    while (drops_for_open(request->front, request->head.nodeid))
-        (void)waitq_wait(&request->front->dropped, 0); /* the drop meets no old READ */
-}
-
-static may_yield void await_drops(struct fuse_front *front, uint64_t ino, bool but_visits)
-{
-    while (is_dropping(front, ino, but_visits))
-        (void)waitq_wait(&front->dropped, 0); /* its pages are locked by requests that we serve */
+    await_drops(request->front, request->head.nodeid, FUSE_DROP_FOR_OPEN);
 }
 
 void fuse_await_drops(struct fuse_front *front, uint64_t ino)
 {
-    await_drops(front, ino, false);
+    await_drops(front, ino, UINT32_MAX);
 }
 
 void fuse_visit_awaits_drops(struct fuse_front *front, uint64_t ino)
 {
-    await_drops(front, ino, true);
+    await_drops(front, ino, ~(uint32_t)FUSE_DROP_BY_VISIT);
 }
 
 /* True: the kernel uses no name that it has now. */

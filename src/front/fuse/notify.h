@@ -81,9 +81,12 @@ void fuse_notice_put(struct fuse_notice *notice);
 struct fuse_drop {
     struct list link; /* in front->drops */
     uint64_t ino;
-    bool by_visit;
-    bool clears;
-    bool for_open;
+    enum fuse_drop_kind {
+        FUSE_DROP_PLAIN = 1 << 0, /* unless the caller sets another one */
+        FUSE_DROP_BY_VISIT = 1 << 1,
+        FUSE_DROP_CLEARS = 1 << 2,
+        FUSE_DROP_FOR_OPEN = 1 << 3,
+    } kind;
 };
 void fuse_drop_begins(struct fuse_front *front, struct fuse_drop *drop, uint64_t ino);
 void fuse_drop_ends(struct fuse_front *front, struct fuse_drop *drop);

@@ -483,7 +483,7 @@ int fuse_bring_cut(struct fuse_front *front, uint64_t ino)
     struct fuse_drop drop;
     fuse_await_drops(front, ino);
     fuse_drop_begins(front, &drop, ino);
-    drop.by_visit = true;
+    drop.kind = FUSE_DROP_BY_VISIT;
     const uint64_t end_ns = env_now_ns() + VISIT_NS;
     int result = fuse_visit_look(front, ino, true, end_ns);
     if (result == 0)
