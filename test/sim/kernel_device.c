@@ -104,7 +104,7 @@ static int ask_as(struct kernel_device *device, const struct kernel_question *qu
         head.len += (uint32_t)question->parts[i].bytes;
     head.unique = message->unique = unique;
     const uint32_t *thread = fiber_work();
-    head.pid = thread ? *thread : (uint32_t)head.unique;
+    head.pid = thread ? *thread : KERNEL_THREADS + (uint32_t)head.unique % KERNEL_THREADS;
     add(message, &head, sizeof head);
     for (uint32_t i = 0; i < ARRAY_COUNT(question->parts); i++)
         add(message, question->parts[i].data, question->parts[i].bytes);

@@ -8,6 +8,7 @@
 #include "front/fuse/fuse_internal.h"
 #include "front/fuse/stragglers.h"
 
+enum { KERNEL_THREADS = 1 << 29 }; /* their numbers begin here, so /proc has none of them */
 enum { KERNEL_MESSAGE_BYTES = 2 * 4096 + 256 };
 
 struct kernel_device {

@@ -21,7 +21,7 @@ struct kernel *kernel_new(struct sim_node *programs, struct sim_node *daemon)
     struct kernel *kernel = calloc(1, sizeof *kernel);
     kernel->version = 1;
     kernel->kept_fd = -1;
-    kernel->last_thread = 1;
+    kernel->last_thread = KERNEL_THREADS + 1;
     list_init(&kernel->dentries);
     list_init(&kernel->pages);
     list_init(&kernel->files);

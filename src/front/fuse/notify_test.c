@@ -543,6 +543,38 @@ static void rowless_body(void)
     CHECK(test.size == 9000);
 }
 
+/* And for the first question to a next daemon. The last one may have had the kernel forget. */
+static void resumed_body(void)
+{
+    const struct fuse_open_in open = {.flags = O_RDONLY};
+    begin();
+    kernel_create(0);
+    kernel_close();
+    other_mount_resizes(9000);
+    displace();
+    test.front.resumed_ns = env_now_ns();
+    CHECK(kernel_ask_in_vain(0) == 0);
+    kernel_send(FUSE_OPEN, test.ino, &open, sizeof open);
+    CHECK(test.size == 9000);
+}
+
+/* A recall leaves the kernel time for an answer whose rights may be new. */
+static void rowless_rights_body(void)
+{
+    begin();
+    kernel_create(0);
+    kernel_close();
+    for (uint32_t has_row = 0; has_row <= 1; has_row++) {
+        other_mount_resizes(0);
+        if (!has_row)
+            displace();
+        const uint64_t asked_ns = env_now_ns();
+        (void)kernel_ask_in_vain(0);
+        recall();
+        CHECK((env_now_ns() < asked_ns + ANSWER_LATE_NS) == has_row);
+    }
+}
+
 /* What the mount knows of a file's pages goes with the kernel's inode. */
 static void forgotten_body(void)
 {
@@ -708,6 +740,8 @@ static void reopens(void **state)
 {
     fake_play(23, reopen_body);
     fake_play(23, rowless_body);
+    fake_play(23, resumed_body);
+    fake_play(23, rowless_rights_body);
     fake_play(23, forgotten_body);
     fake_play(23, passing_reader_body);
     fake_play(23, second_open_body);

@@ -19,7 +19,8 @@
  * dropped. If programs write the file, another visit keeps them out meanwhile.
  *
  * Any answer may be dropped for a recall that comes after it. So other new rights come by a visit,
- * too, but only by a handle. Without one, recalls wait for ANSWER_LATE_NS.
+ * too, but only by a handle. Without one, recalls wait for ANSWER_LATE_NS. So they do after a
+ * question about a file without a row. Nobody knows whether its rights are new.
  *
  * No notification tells a smaller size. A read finds the end (short_read.c), and stat(2) gets our
  * answer. But lseek(SEEK_END) would give the old end. So before the first one after a cut, a visit
@@ -56,8 +57,9 @@
  * Limits. That lseek may give the old end if its answer is dropped, and no visit is possible, or
  * /proc does not show the call. G7 gives up if its visit waits for the lock of the root.
  * Without a visit, one check of rights may go by old ones.
- * So it may if the file had no row. All checks do while a write that makes the file longer stands
- * still, if the lock was not awaited (T5 in tail.c): the kernel drops the visit's answer, too.
+ * It takes a thread that stands still. So it does if the file had no row. All checks go by old
+ * rights while a write that makes the file longer stands still, if the lock was not awaited (T5 in
+ * tail.c): the kernel drops the visit's answer, too.
  *
  * Not here. What the kernel zeroes in its pages because its size is old (tail.c). The rights of
  * other kinds of inodes (rights.c). */
@@ -430,9 +432,13 @@ bool fuse_rights_at_risk(struct fuse_front *front, const struct wire_attr *attr)
 void fuse_tell_size_and_rights(struct fuse_request *request, const struct wire_attr *attr)
 {
     struct fuse_front *front = request->front;
+    const bool had_row = fuse_has_size(front, attr->ino);
     const bool may_drop = fuse_tell_size(request, attr);
-    if (!lacks_rights(front, attr))
+    if (!lacks_rights(front, attr)) {
+        if (!had_row) /* they may be new */
+            size_row(front, attr->ino)->rights_ns = env_now_ns();
         return;
+    }
     const bool is_told =
         visit_tells(front, attr->ino, may_drop ? BY_ANY : BY_HANDLE, env_now_ns() + VISIT_NS) == 0;
     struct fuse_size *size = size_row(front, attr->ino);
