@@ -11,7 +11,8 @@ foreach name, file : {'front-fuse': 'fuse_test.c', 'front-fuse-caller': 'caller_
     'front-fuse-open': 'open_test.c', 'front-fuse-notify': 'notify_test.c', 'front-fuse-share': 'share_test.c',
     'front-fuse-deputy': 'deputy_test.c', 'front-fuse-sure': 'sure_test.c', 'front-fuse-valid': 'valid_test.c',
     'front-fuse-moved': 'moved_test.c', 'front-fuse-append': 'append_test.c',
-    'front-fuse-seek': 'seek_test.c', 'front-fuse-links': 'links_test.c', 'front-fuse-notifier': 'notifier_test.c'}
+    'front-fuse-seek': 'seek_test.c', 'front-fuse-links': 'links_test.c',
+    'front-fuse-growth': 'growth_test.c', 'front-fuse-notifier': 'notifier_test.c'}
   test(name, executable(name.underscorify() + '_test', files(file), include_directories: inc,
     link_with: [fake_server, front_fuse_lib, client_lib, net_lib, map_lib, env_lib, format_lib, base_lib],
     dependencies: [scenes, cmocka]), suite: 'unit',

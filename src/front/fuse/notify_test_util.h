@@ -201,13 +201,13 @@ static void begin(void)
     test.front.devices[0] = &test.device;
 }
 
-static void kernel_close(void)
+static inline void kernel_close(void)
 {
     const struct fuse_release_in release = {.fh = test.fh};
     kernel_send(FUSE_RELEASE, test.ino, &release, sizeof release);
 }
 
-static void kernel_reopen(uint32_t flags)
+static inline void kernel_reopen(uint32_t flags)
 {
     const struct fuse_open_in open = {.flags = flags};
     kernel_close();

@@ -380,6 +380,8 @@ static may_yield int serve_write(struct fuse_request *request, struct client_fil
         drop_misplaced(request, &in);
     const bool doubts = by_pages && written && !misplaced && fuse_passage_mend(request, passage);
     fuse_passage_end(request->front, passage);
+    if (written && !(in.write_flags & FUSE_WRITE_CACHE)) /* a READ may have brought a cut */
+        (void)fuse_growth_begins(request, in.offset + in.size);
     fuse_drop_ends(request->front, &drop);
     if (result >= 0 && !request->replied) {
         note_written(request, file, &in);

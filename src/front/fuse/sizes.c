@@ -115,6 +115,9 @@ static may_yield void size_set(struct fuse_front *front, struct fuse_size size)
     size.lowered = row->lowered + (row->ino == size.ino && size.size < row->size);
     if (row->ino == size.ino && size.size >= row->size)
         size.growth = row->growth;
+    else if (row->ino == size.ino && !size.set && row->growth.to && size.size > row->growth.from)
+        size.growth = (struct fuse_growth){row->growth.from, MIN(row->growth.to, size.size),
+                                           row->growth.thread}; /* an append from an old end */
     size.is_sure = size.set || (row->ino == size.ino && row->is_sure);
     size.visited = row->ino == size.ino ? row->visited : 0;
     size.rights_ns = row->ino == size.ino ? row->rights_ns : 0;
@@ -238,7 +241,8 @@ bool fuse_growth_begins(const struct fuse_request *request, uint64_t end)
     struct fuse_size *size = size_row(request->front, request->head.nodeid);
     if (size->ino != request->head.nodeid || end <= size->size)
         return false;
-    size->growth = (struct fuse_growth){size->size, end, request->head.pid};
+    if (size->growth.to != end)
+        size->growth = (struct fuse_growth){size->size, end, request->head.pid};
     return true;
 }
 
@@ -320,7 +324,8 @@ static may_yield void bring_growth(struct fuse_request *request, const struct wi
         return;
     size->missed = size->missed && (size->ino != attr->ino || size->size > attr->size);
     client_growth_told(front->client, attr->ino, attr->size);
-    fuse_note_end(front, attr->ino, attr->size);
+    if (attr->size > size->size) /* else a call may still set this size (T7 in tail.c) */
+        fuse_note_end(front, attr->ino, attr->size);
 }
 
 void fuse_store_size(struct fuse_request *request, const struct wire_attr *attr, bool drops)
