@@ -32,7 +32,7 @@ struct file {
     uint32_t reach;          /* no call that has begun makes it longer */
     bool truncates;          /* nobody may go further meanwhile: it would be cut off */
     bool has_more;           /* than reach, perhaps: a fallocate has overtaken a cut */
-    bool is_log;             /* programs append at once. Only sizes are judged, */
+    bool is_log;             /* programs append like cells, all at once, */
     uint32_t logged;         /* and it has so many cells for sure */
     bool copies;             /* programs also write by copy_file_range */
     bool is_crowded;         /* other files take its pages and its row */

@@ -21,6 +21,7 @@
 
 enum { SEEDS = 4, NODES = 3, FILES = CALM_FILES + KILL_SCENES + 9 };
 enum { NEAR = 4, CUTS = 8 };
+enum { LOG_STAMP = 1 };           /* all cells of a log are the same */
 enum { NO_PROCESS = 1 << 30 };    /* numbers of threads: the daemon finds none of them in /proc */
 #define STUCK_NS (4 * NS_PER_S)   /* below ENDED_NS of latch.c */
 #define SHORT_NS (50 * NS_PER_MS) /* short_read.c may give up then */
@@ -356,7 +357,8 @@ static may_yield void log_append(struct program *program)
     const uint32_t cuts = file->cuts;
     const bool is_cut = file->truncates;
     uint8_t bytes[CELL_BYTES];
-    cell_fill(bytes, ++run->last_stamp, 0);
+    cell_fill(bytes, LOG_STAMP, 0);
+    run->last_stamp++;
     file->reach = ++file->next;
     log_debug("change", "thread=%x appends", program->thread);
     CHECK(kernel_write(program->file, 0, slice_of(bytes, sizeof bytes)));
@@ -374,6 +376,34 @@ static may_yield void log_cut(struct program *program)
     run->cuts++;
 }
 
+/* A mapping gets a cell that fstat has told of. It stores the same bytes. */
+static may_yield void log_look(struct program *program, uint32_t index, bool maps)
+{
+    struct run *run = program->run;
+    const struct file *file = &run->file;
+    const uint32_t cuts = file->cuts, logged = file->logged;
+    const bool is_cut = file->truncates;
+    struct fuse_attr attr = {.size = UINT64_MAX};
+    uint8_t bytes[CELL_BYTES];
+    if (maps)
+        CHECK(kernel_getattr(run->kernels[program->mount], file->ino, &attr));
+    if (index >= MIN(attr.size / CELL_BYTES, (uint64_t)CELLS))
+        return;
+    int result =
+        (maps ? kernel_load : kernel_read)(program->file, index * CELL_BYTES, bytes, sizeof bytes);
+    log_debug("look", "thread=%x at=%u maps=%d result=%d stamp=%u", program->thread,
+              index * CELL_BYTES, maps, result, result ? 0 : cell_stamp(bytes, 0));
+    if (!is_cut && cuts == file->cuts) {
+        expect(run, result == 0 || (!maps && index >= logged), "a log ends too early");
+        expect(run, result < 0 || cell_stamp(bytes, 0) == LOG_STAMP, "a log has zeroes");
+        run->reads++;
+    }
+    cell_fill(bytes, LOG_STAMP, 0);
+    if (result == 0 && maps && (program->flags & O_ACCMODE) == O_RDWR)
+        result = kernel_store(program->file, index * CELL_BYTES, slice_of(bytes, sizeof bytes));
+    CHECK(result == -ENODATA ? 0 : result);
+}
+
 static may_yield void log_call(struct program *program)
 {
     struct run *run = program->run;
@@ -382,8 +412,11 @@ static may_yield void log_call(struct program *program)
         log_cut(program);
     else if (mode != O_RDONLY && choice < 4 && (program->flags & O_APPEND))
         log_append(program);
-    else if (mode != O_WRONLY && choice < 10)
+    else if (mode != O_WRONLY && choice < 7)
         read_at_end(program);
+    else if (mode != O_WRONLY && choice < 12)
+        log_look(program, run->file.logged + 1 - MIN(run->file.logged, below(run, NEAR)),
+                 below(run, 2));
     else
         measure(program, choice == 15);
 }
@@ -547,7 +580,7 @@ static void verify_fiber(void *arg)
     struct run *run = program->run;
     CHECK(kernel_open(run->kernels[program->mount], run->file.ino, O_RDONLY, &program->file));
     for (uint32_t index = 0; index < CELLS && !run->failed; index++)
-        sizes_look(program, index, false);
+        (run->file.is_log ? log_look : sizes_look)(program, index, false);
     CHECK(run->failed ? 0 : kernel_close(program->file));
     program->done = true;
 }

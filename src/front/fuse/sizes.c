@@ -508,7 +508,7 @@ int fuse_bring_cut(struct fuse_front *front, uint64_t ino)
 static bool lacks_cut(struct fuse_front *front, uint64_t ino)
 {
     const struct fuse_size *size = size_row(front, ino);
-    return size->ino == ino && size->cut;
+    return size->ino == ino ? size->cut : client_has_shrunk(front->client, ino);
 }
 
 int fuse_tell_cut(struct fuse_request *request)
