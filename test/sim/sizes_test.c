@@ -359,9 +359,12 @@ static may_yield void log_append(struct program *program)
     uint8_t bytes[CELL_BYTES];
     cell_fill(bytes, LOG_STAMP, 0);
     run->last_stamp++;
-    file->reach = ++file->next;
+    file->next++;
+    file->reach++;
+    file->extends++;
     log_debug("change", "thread=%x appends", program->thread);
     CHECK(kernel_write(program->file, 0, slice_of(bytes, sizeof bytes)));
+    file->extends--;
     file->logged += !is_cut && cuts == file->cuts;
 }
 
@@ -371,7 +374,9 @@ static may_yield void log_cut(struct program *program)
     struct file *file = &run->file;
     cut_begins(run);
     file->logged -= MIN(file->logged, below(run, 2 * NEAR));
-    CHECK(kernel_truncate(program->file, file->logged * CELL_BYTES));
+    const uint32_t kept = file->logged, ended = file->next - file->extends;
+    CHECK(kernel_truncate(program->file, kept * CELL_BYTES));
+    file->reach = kept + file->next - ended;
     file->truncates = false;
     run->cuts++;
 }

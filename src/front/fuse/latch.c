@@ -18,7 +18,8 @@
  * Z3. A close waits for the visit, since a later one would keep the mount busy. But a visit needs a
  *     server. So a close leaves the latch to the RELEASE if the mount is cut off, or if the close
  *     has waited for io_timeout.
- * Z4. If the call makes the kernel's size grow, questions wait for it (T12 in tail.c).
+ * Z4. If the call makes the kernel's size grow, questions of other threads wait for it (T12 in
+ *     tail.c). Threads outside of our pid namespace count as one, or each lseek would wait.
  *
  * Crash. The next daemon latches all files that are open for writing. A recall waits only a
  * moment for such a latch (H20 in client/held_recall.c).
@@ -57,8 +58,7 @@ void fuse_latch_adds(const struct fuse_request *request, uint64_t ino)
 bool fuse_latch_is_adding(const struct fuse_request *request)
 {
     const struct fuse_latch *row = row_of(request->front, request->head.nodeid);
-    return row->ino == request->head.nodeid && row->adds &&
-           (row->thread == 0 || row->thread != request->head.pid);
+    return row->ino == request->head.nodeid && row->adds && row->thread != request->head.pid;
 }
 
 void fuse_latch_has_added(const struct fuse_request *request)
