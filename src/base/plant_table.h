@@ -368,7 +368,7 @@ X(FUSE_ADDED_UNTOLD, "sizes", 4, "the kernel zeroes what a call adds, without a 
 X(FUSE_LATE_GROWTH_UNSPARED, "sizes", 1, "a writeback zeroes what others wrote during a truncation")
 X(FUSE_APPEND_MISCOUNTED, "front-fuse-notify", 1, "the kernel counts an append from an old end")
 X(FUSE_SETTER_OVERTAKEN, "front-fuse-notify", 1, "the answer to a chmod undoes a later size")
-X(FUSE_STRAGGLER_UNAWAITED, "sizes", 1, "the next daemon does not wait for calls of the last notifier")
+X(FUSE_STRAGGLER_UNAWAITED, "sizes", 1, "the next daemon ignores calls of the last notifier")
 X(FUSE_ROOM_SHOWN_EARLY, "sizes", 1, "stat shows room before the kernel has added it")
 X(FUSE_HOLE_FORGOTTEN, "sizes", 1, "the next daemon lets a writeback fill a new hole")
 X(FUSE_DIRECT_UNSIZED, "front-fuse-seek", 1, "the next daemon misses a direct write's growth")

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-/* The fixed scenes of sizes_test.c. In each of them, one thread stands still at the worst moment. */
+/* The fixed scenes of sizes_test.c. In each, one thread stands still at the worst moment. */
 #include <fcntl.h>
 
 #include "sizes_run.h"
