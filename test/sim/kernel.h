@@ -88,6 +88,7 @@ may_yield int kernel_close(struct kernel_file *file);
 may_yield int kernel_fsync(struct kernel_file *file);
 may_yield int kernel_write(struct kernel_file *file, uint64_t offset, struct slice bytes);
 may_yield int kernel_truncate(struct kernel_file *file, uint64_t size);
+may_yield int kernel_truncate_path(struct kernel *kernel, uint64_t ino, uint64_t size);
 /* Make room for the file's first bytes. */
 may_yield int kernel_fallocate(struct kernel_file *file, uint64_t bytes);
 may_yield int kernel_punch(struct kernel_file *file, uint64_t offset, uint64_t bytes);

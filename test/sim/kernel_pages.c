@@ -568,11 +568,10 @@ int kernel_write(struct kernel_file *file, uint64_t offset, struct slice bytes)
     return MIN(result, 0);
 }
 
-int kernel_truncate(struct kernel_file *file, uint64_t size)
+/* file: it may lack a handle. */
+static int set_size(struct kernel_file *file, struct fuse_setattr_in in)
 {
     struct inode *inode = file->inode;
-    const struct fuse_setattr_in in = {
-        .valid = FATTR_SIZE | FATTR_FH, .fh = file->fh, .size = size};
     const struct kernel_question question = {FUSE_SETATTR, inode->ino, {slice_of(&in, sizeof in)}};
     struct fuse_attr_out out;
     lock_take(&inode->lock, true);
@@ -596,6 +595,21 @@ int kernel_truncate(struct kernel_file *file, uint64_t size)
     inode->resizes = false;
     lock_give(&inode->lock);
     return MIN(result, 0);
+}
+
+int kernel_truncate(struct kernel_file *file, uint64_t size)
+{
+    return set_size(file, (struct fuse_setattr_in){
+                              .valid = FATTR_SIZE | FATTR_FH, .fh = file->fh, .size = size});
+}
+
+int kernel_truncate_path(struct kernel *kernel, uint64_t ino, uint64_t size)
+{
+    struct kernel_file none = {.kernel = kernel, .inode = inode_take(kernel, ino)};
+    const int result = kernel_getattr(kernel, ino, &(struct fuse_attr){0}); /* for the rights */
+    return result < 0
+               ? result
+               : set_size(&none, (struct fuse_setattr_in){.valid = FATTR_SIZE, .size = size});
 }
 
 int kernel_fallocate(struct kernel_file *file, uint64_t bytes)

@@ -179,6 +179,14 @@ void sizes_extend(struct program *program)
         CHECK(kernel_getattr(run->kernels[program->mount], file->ino, &(struct fuse_attr){0}));
 }
 
+static may_yield void set_size(struct program *program, uint32_t cells)
+{
+    struct run *run = program->run;
+    CHECK(program->file ? kernel_truncate(program->file, cells * CELL_BYTES)
+                        : kernel_truncate_path(run->kernels[program->mount], run->file.ino,
+                                               cells * CELL_BYTES));
+}
+
 void sizes_add_room(struct program *program, bool truncates)
 {
     struct run *run = program->run;
@@ -196,7 +204,7 @@ void sizes_add_room(struct program *program, bool truncates)
         return;
     }
     file->truncates = true;
-    CHECK(kernel_truncate(program->file, file->reach * CELL_BYTES));
+    set_size(program, file->reach);
     file->truncates = false;
 }
 
@@ -220,7 +228,7 @@ void sizes_cut(struct program *program, uint32_t kept)
     cut_begins(run);
     file->has_more = file->fallocates > 0;
     file->reach = file->next = kept;
-    CHECK(kernel_truncate(program->file, kept * CELL_BYTES));
+    set_size(program, kept);
     for (uint32_t i = kept; i < end; i++)
         file->cells[i] = (struct cell){.gone = run->last_stamp, .cuts = file->cells[i].cuts + 1};
     file->truncates = false;
@@ -267,7 +275,7 @@ static may_yield void measure(struct program *program, bool seeks)
         return;
     expect(run, size >= least * CELL_BYTES, "a size is from before a write");
     expect(run, size <= file->reach * CELL_BYTES || file->has_more, "a size is from before a cut");
-    if (size > 0 && !file->has_more)
+    if (size > 0 && !file->has_more && program->file)
         kernel_expect_size(run->kernels[program->mount], file->ino, size);
 }
 
@@ -375,7 +383,7 @@ static may_yield void log_cut(struct program *program)
     cut_begins(run);
     file->logged -= MIN(file->logged, below(run, 2 * NEAR));
     const uint32_t kept = file->logged, ended = file->next - file->extends;
-    CHECK(kernel_truncate(program->file, kept * CELL_BYTES));
+    set_size(program, kept);
     file->reach = kept + file->next - ended;
     file->truncates = false;
     run->cuts++;
@@ -521,6 +529,20 @@ static void crowd_out(struct program *program)
         kernel_displace(run->kernels[program->mount], run->file.ino);
 }
 
+static may_yield void call_by_path(struct program *program)
+{
+    struct run *run = program->run;
+    const uint32_t choice = below(run, 16);
+    if (choice == 0 && run->file.cuts > 0 && !run->file.truncates)
+        (run->file.is_log ? log_cut : cut)(program);
+    else if (choice == 1 && run->file.adds && !run->file.is_log)
+        sizes_add_room(program, true);
+    else if (choice < 8)
+        use_names(program);
+    else
+        measure(program, false);
+}
+
 static void program_fiber(void *arg)
 {
     static const uint32_t modes[] = {O_RDWR, O_RDWR, O_RDONLY, O_WRONLY};
@@ -552,6 +574,11 @@ static void program_fiber(void *arg)
             fiber_sleep(below(run, think_ns));
         }
         CHECK(run->failed ? 0 : kernel_close(program->file));
+        program->file = NULL;
+        while (is_recent(run) && run->files % 2 && !run->failed && below(run, 2)) {
+            call_by_path(program);
+            fiber_sleep(below(run, 4 * think_ns));
+        }
     }
     program->done = true;
 }
