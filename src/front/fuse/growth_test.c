@@ -1,6 +1,6 @@
 /* SPDX-License-Identifier: MIT */
 /* Goal: the kernel has each size that a program is told, also if a cut runs beside an append or
- * another question (G5 in sizes.c, T7 in tail.c).
+ * another question (G1 and G5 in sizes.c, T7 in tail.c).
  * Method: the device of notify_test_util.h. */
 #include "front/fuse/notify_test_util.h"
 
@@ -91,9 +91,37 @@ static void a_call_may_set_its_size_after_a_store(void **state)
     fake_play(26, same_size_body);
 }
 
+static void store_fiber(void *arg)
+{
+    (void)fuse_send_size(&test.front, test.ino, 5000);
+}
+
+static void cut_fiber(void *arg)
+{
+    note_cut(100);
+}
+
+static void second_cut_body(void)
+{
+    begin();
+    kernel_create(5000);
+    test.store_ns = NS_PER_S / 2;
+    fiber_spawn("store", store_fiber, NULL);
+    fiber_spawn("cut", cut_fiber, NULL);
+    fiber_sleep(NS_PER_MS);
+    note_cut(100);
+    CHECK(test.stores == 1);
+}
+
+static void each_visit_with_a_cut_waits_for_stores(void **state)
+{
+    fake_play(26, second_cut_body);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(append_from_an_old_end),
+                                       cmocka_unit_test(each_visit_with_a_cut_waits_for_stores),
                                        cmocka_unit_test(a_call_may_set_its_size_after_a_store)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -475,6 +475,7 @@ void fuse_note_visit(struct fuse_front *front, struct wire_attr *attr)
         attr->size = MIN(attr->size, size->size); /* G4 */
     if (size->ino == attr->ino ? attr->size < size->size : fuse_is_cut(front, attr))
         size_set(front, (struct fuse_size){.ino = attr->ino, .size = attr->size, .cut = true});
+    fuse_await_stores(front, attr->ino, attr->size); /* G1. Another answer may have set the row. */
     if (size->ino == attr->ino)
         size->visited = rights_of(attr);
 }
