@@ -398,6 +398,7 @@ X(FUSE_NO_STAND_IN, "front-fuse-names", 1, "the kernel meets a moved directory i
 X(FUSE_DIR_MOVED_TWICE, "lease", 4, "two mounts give a directory the same name, and both succeed")
 X(FUSE_MOVED_TWICE, "lease", 4, "two mounts move one file to the same name, and both succeed")
 X(FUSE_DIRECT_VOLATILE, "front-fuse", 1, "a direct write with O_DSYNC is answered from memory")
+X(CLIENT_WRITE_PARTED, "front-fuse-append", 1, "a recall ends between two parts of a write")
 X(FUSE_WAITS_ANEW, "front-fuse", 1, "each request of a call waits for silent servers anew")
 X(FUSE_UNANSWERED_FORGOTTEN, "front-keep", 1, "requests that a dead daemon had read are forgotten")
 X(FUSE_FULL_DEAF, "front-fuse", 1, "interrupts are not read while a mount is full of requests")

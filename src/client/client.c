@@ -222,7 +222,7 @@ static struct client_inode *writer_find(struct client *client, bool has_next)
         struct client_inode *inode = container_of(node, struct client_inode, node);
         /* Where writes are on their way, servers have to look at the file first. */
         if (inode->held.writer == CLIENT_WRITES_ALONE && inode->held.users == 0 &&
-            (!has_next || client_append_part_ns(client, inode->ino) == 0)) /* H30 in held.c */
+            (!has_next || client_part_ns(client, inode->ino) == 0)) /* H30 in held.c */
             return inode;
     }
     return NULL;

@@ -45,10 +45,18 @@ void client_growth_told(struct client *client, uint64_t ino, uint64_t size);
 void client_growth_missed(struct client_file *file, uint64_t size);
 /* The adapter takes this size, whatever it knew. A later answer may have overtaken it. */
 void client_size_told(struct client *client, uint64_t ino, uint64_t size);
-/* As client_write, if nobody else can write to the file now, and the adapter was told its size.
+/* What an adapter knows of the call to which a write belongs (part.c). */
+struct client_part {
+    bool more; /* another part may follow */
+};
+/* As client_write. No other client writes between the parts of one call, if each comes within five
+ * seconds. The adapter serves one such call of a file at a time. */
+may_yield must_check int client_write_part(struct client_file *file, uint64_t offset,
+                                           struct buf_slice data, const struct client_part *part);
+/* The same, if nobody else can write to the file now, and the adapter was told its size.
  * 1: perhaps it does not know the end of the file; nothing was written. */
 may_yield must_check int client_write_alone(struct client_file *file, uint64_t offset,
-                                            struct buf_slice data);
+                                            struct buf_slice data, const struct client_part *part);
 /* Is it known, without asking, that the inode has none of what this flag says: ATTR_ACL,
  * ATTR_ACL_NEW, ATTR_CAPABLE, ATTR_LABELS? */
 bool client_lacks(struct client *client, uint64_t ino, uint32_t flag);
@@ -78,18 +86,20 @@ void client_pages_give(struct client_inode *pages);
  * for pages, by any file. client_is_paged: may programs use pages beside such files? */
 void client_pages_read(struct client_file *file);
 bool client_is_paged(const struct client_file *file);
-/* When did the last client_append end, if it said that more may follow? 0: none may follow. A
+/* When did the last part of a call end, if it said that more may follow? 0: none may follow. A
  * recall waits for the next part, and calls the function of client_on_latched. The adapter then
  * says when the program's call has ended. No part follows one that is under way then. The close of
  * the file ends the call, too. */
-uint64_t client_append_part_ns(struct client *client, uint64_t ino);
-void client_append_ended(struct client *client, uint64_t ino);
-/* Before a client_append: the adapter's number for who calls; 0: it does not know. The call of
- * another known one has ended. client_appender: the last such number. */
-void client_append_by(struct client_file *file, uint32_t appender);
-uint32_t client_appender(struct client *client, uint64_t ino);
+uint64_t client_part_ns(struct client *client, uint64_t ino);
+void client_parts_end(struct client *client, uint64_t ino);
+/* Before a part: the adapter's number for who calls; 0: it does not know. The call of another
+ * known one has ended. client_part_caller: the last such number. */
+void client_part_by(struct client_file *file, uint32_t caller);
+uint32_t client_part_caller(struct client *client, uint64_t ino);
+/* Has a known caller appended to this open file? */
+bool client_has_appended(struct client *client, uint64_t ino);
 /* client_flush_all, if another process continues the session. It gets the write leases of files
- * whose append may go on. */
+ * whose call may go on. */
 may_yield void client_flush_for_next(struct client *client);
 /* May the adapter have pages of the inode from an earlier process? */
 bool client_has_old_pages(struct client *client, uint64_t ino);

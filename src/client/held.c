@@ -50,10 +50,10 @@
  *     pages, we ask whether the lease is still ours, which does not wait for that recall.
  * H21. A recall waits for a write to objects that the last process had begun (P5 in kept.c). That
  *     needs the lease. So until it has ended, writes ask as in H11, and do not wait for the recall.
- * H30. The last process may have ended between two parts of an append (H29 in held_recall.c). It
- *     keeps that lease. The kept row of the file says so from before a part is taken, and no longer
- *     than the lease is ours alone. A recall then waits for the next part, unless a server says
- *     that we were fenced. Writes ask as in H11 meanwhile. */
+ * H30. The last process may have ended between two parts of a call (H29 in held_recall.c). It keeps
+ *     that lease. The kept row of the file says so from before a part is answered, and no longer
+ *     than the lease is ours alone. An append says so before it is taken. A recall then waits for
+ *     the next part, unless a server says that we were fenced. Writes ask as in H11 meanwhile. */
 #include "client/held_internal.h"
 
 #include "base/assert.h"
@@ -75,8 +75,11 @@ static void keep_part(const struct client_file *file, bool goes_on)
     struct client_opened *row = file ? file->row : NULL;
     if (!row || row->ino != file->inode->ino || row->open_id != file->open_id)
         return;
-    row->appender = file->inode->held.appender;
-    __atomic_store_n(&row->in_parts, goes_on, __ATOMIC_SEQ_CST);
+    const struct client_held *held = &file->inode->held;
+    const uint32_t kind = held->appended ? KEPT_PARTS_APPENDED : KEPT_PARTS_WRITTEN;
+    row->caller = held->caller;
+    if (row->in_parts != (goes_on ? kind : 0)) /* a lone writer saves the barrier */
+        __atomic_store_n(&row->in_parts, goes_on ? kind : 0, __ATOMIC_SEQ_CST);
 }
 
 void held_set_part(struct client_inode *inode, const struct client_file *file)
@@ -223,13 +226,14 @@ uint64_t held_patience_end_ns(const struct client *client)
     return deadline_ns ? deadline_ns : UINT64_MAX;
 }
 
-void held_inherit(struct client_file *file, bool in_parts, uint32_t appender)
+void held_inherit(struct client_file *file, uint32_t in_parts, uint32_t caller)
 {
     struct client_held *held = &file->inode->held;
     held->shrank = true; /* K7 in known.c */
     if (!in_parts)
         return;
-    held->appender = appender;
+    held->caller = caller;
+    held->appended = in_parts == KEPT_PARTS_APPENDED && caller != 0;
     held_set_part(file->inode, file);
 }
 

@@ -44,10 +44,11 @@ struct client_held {
     uint32_t renewals;     /* how often such a one got it again, ever */
     struct list writes;
     uint64_t write_count;
-    const struct client_file *part_of; /* whose append may have another part; or NULL */
+    const struct client_file *part_of; /* whose call may have another part; or NULL */
     uint64_t parts_ended;              /* no part follows the writes up to this number */
     uint64_t part_ns;                  /* when its last part has ended */
-    uint32_t appender;                 /* client_append_by */
+    uint32_t caller;                   /* client_part_by */
+    bool appended;                     /* client_has_appended */
     struct client_turn turn;
     struct waitq wait;
 };
@@ -93,11 +94,11 @@ may_yield must_check int held_take_pages(struct client_file *file, uint64_t offs
 void held_use(struct client_inode *inode);
 void held_give(struct client_inode *inode);
 /* An earlier process had the file open. Nobody knows what it has held, but for in_parts (H30). */
-void held_inherit(struct client_file *file, bool in_parts, uint32_t appender);
+void held_inherit(struct client_file *file, uint32_t in_parts, uint32_t caller);
 /* A write of an earlier process may still arrive, until held_settle. uses: a recall waits (H21). */
 void held_unsettle(struct client_inode *inode, bool uses);
 void held_settle(struct client_inode *inode, bool uses);
-/* From now on another part of an append by this file may follow. NULL: none may. */
+/* From now on another part of a call by this file may follow. NULL: none may. */
 void held_set_part(struct client_inode *inode, const struct client_file *file);
 /* The file is open for reading and writing now: pages are good only under the write lease. */
 void held_mixes(struct client_file *file);

@@ -2,7 +2,7 @@
 #ifndef CFS_CLIENT_HELD_INTERNAL_H
 #define CFS_CLIENT_HELD_INTERNAL_H
 
-/* What held.c, held_pages.c, held_open.c and held_recall.c share. */
+/* What held.c, held_pages.c, held_open.c, held_recall.c and part.c share. */
 
 #include "client/client_internal.h"
 
@@ -12,13 +12,16 @@ static inline bool held_stores_unseen(const struct client_inode *inode)
     return inode->mixed_files > 0;
 }
 
-#define HELD_PART_NS (5 * NS_PER_S) /* the next part of an append may take so long */
+#define HELD_PART_NS (5 * NS_PER_S) /* the next part of a call may take so long */
 
 /* H29 in held_recall.c */
 static inline bool held_awaits_part(const struct client_inode *inode)
 {
     return inode->held.part_of && env_now_ns() < inode->held.part_ns + HELD_PART_NS;
 }
+
+/* A part of a call has ended (Q1 in part.c). more: another one may follow. */
+void part_done(struct client_file *file, const struct held_write *write, bool more);
 
 /* Is the write lease ours, and still good? alone: a shared one does not count. */
 bool held_has_writer(const struct client_inode *inode, bool alone);

@@ -41,9 +41,9 @@
  * H26. A drop may wait for a writeback, and that for a truncation, which may wait for servers. So a
  *     recall of a lease that is ours alone says that it is busy meanwhile. It counts as being
  *     served until the drop has ended. A fence would let others miss what programs have stored.
- * H29. A recall of the write lease waits while another part of an append may come, for HELD_PART_NS
+ * H29. A recall of the write lease waits while another part of a call may come, for HELD_PART_NS
  *     after each part. All writes go on meanwhile: an adapter may have to wait for them before it
- *     knows that the append has ended.
+ *     knows that the call has ended (part.c).
  *
  * Limits. A recall of pages waits for the adapter for CLIENT_PAGES_NS at most, but for its own
  * drop without an end. One of the write lease says after BUSY_NS that it is still at work. */

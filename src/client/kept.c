@@ -721,7 +721,7 @@ struct client_file *client_file_restore(struct client *client, const struct clie
     client_flush_ahead(client, SNAPSHOT_FLUSHED_NS); /* the last process may have been told to */
     lockers_of_file(file);
     inode->restored = true;
-    held_inherit(file, opened->in_parts, opened->appender);
+    held_inherit(file, opened->in_parts, opened->caller);
     if (opened->use != CLIENT_USE_UNSAID)
         client_file_use(file, opened->use);
     waitq_wake_all(&client->lost_wait);

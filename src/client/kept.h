@@ -265,9 +265,10 @@ struct client_opened {
     struct wire_cap cap;
     uint32_t volume;
     uint32_t quiet;    /* client_file_quiet */
-    uint32_t in_parts; /* not 0: another part of an append may follow (H30 in held.c) */
-    uint32_t appender; /* of that append (client_append_by) */
+    uint32_t in_parts; /* not 0: another part of a call may follow (H30 in held.c) */
+    uint32_t caller;   /* of that call (client_part_by) */
 };
+enum { KEPT_PARTS_APPENDED = 1, KEPT_PARTS_WRITTEN = 2 }; /* in_parts, by client_has_appended */
 void client_file_opened(const struct client_file *file, struct client_opened *ret_opened);
 /* The next process will restore the file from this row. The client keeps its last two fields. */
 void client_file_keep(struct client_file *file, struct client_opened *row);

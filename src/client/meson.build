@@ -1,7 +1,7 @@
 client_lib = static_library('client', files(
   'accessed.c', 'ahead.c', 'behind.c', 'cache.c', 'cache_log.c', 'call.c', 'client.c', 'closing.c', 'data_io.c', 'deadlock.c', 'delegated.c', 'delegated_verbs.c', 'delegation.c', 'direct.c', 'dirty.c', 'dropped.c', 'held.c', 'held_open.c', 'held_pages.c', 'held_recall.c', 'holes.c', 'inode.c', 'kept.c', 'kept_unsent.c', 'known.c', 'known_pages.c', 'lazy.c', 'locker.c', 'loss.c', 'may.c', 'meta_call.c',
   'op_append.c', 'op_copy.c', 'op_create.c', 'op_feed.c', 'op_fsync.c', 'op_link.c', 'op_lock.c', 'op_lookup.c', 'op_open.c', 'op_read.c',
-  'op_quota.c', 'op_readdir.c', 'op_setattr.c', 'op_share.c', 'op_syncfs.c', 'op_trash.c', 'op_volume.c', 'op_where.c', 'pass.c', 'past.c',
+  'op_quota.c', 'op_readdir.c', 'op_setattr.c', 'op_share.c', 'op_syncfs.c', 'op_trash.c', 'op_volume.c', 'op_where.c', 'part.c', 'pass.c', 'past.c',
   'op_fallocate.c', 'op_write.c', 'op_xattr.c', 'path.c', 'pins.c', 'posix.c', 'relaxed.c', 'release.c', 'shards.c', 'ship.c', 'slot.c', 'steps.c', 'turn.c',
 ), include_directories: inc, link_with: pack_lib)
 

@@ -3,7 +3,7 @@
  * (I9 in client.c). With the write lease alone, the end that we know is the end.
  *
  * A program's write may come in parts. If another part may follow, a recall of the lease waits, so
- * that no other client writes in between (H29 in held_recall.c). */
+ * that no other client writes in between (part.c). */
 #include "client/held_internal.h"
 
 #include "base/assert.h"
@@ -38,36 +38,6 @@ static may_yield int append_inode(struct client_file *file, struct buf_slice dat
     return result;
 }
 
-uint64_t client_append_part_ns(struct client *client, uint64_t ino)
-{
-    const struct client_inode *inode = client_inode_find(client, ino);
-    return inode && held_awaits_part(inode) ? inode->held.part_ns : 0;
-}
-
-void client_append_ended(struct client *client, uint64_t ino)
-{
-    struct client_inode *inode = client_inode_find(client, ino);
-    if (!inode)
-        return;
-    held_set_part(inode, NULL);
-    inode->held.parts_ended = inode->held.write_count;
-    waitq_wake_all(&inode->held.wait);
-}
-
-void client_append_by(struct client_file *file, uint32_t appender)
-{
-    struct client_held *held = &file->inode->held;
-    if (held->appender != 0 && held->appender != appender)
-        client_append_ended(file->client, file->inode->ino);
-    held->appender = appender;
-}
-
-uint32_t client_appender(struct client *client, uint64_t ino)
-{
-    const struct client_inode *inode = client_inode_find(client, ino);
-    return inode ? inode->held.appender : 0;
-}
-
 int client_append(struct client_file *file, struct buf_slice data, bool more)
 {
     if (data.bytes > CLIENT_IO_MAX)
@@ -79,6 +49,7 @@ int client_append(struct client_file *file, struct buf_slice data, bool more)
     struct client_change change;
     struct client_verb verb;
     client_verb_begin(&verb, inode->client);
+    inode->held.appended |= inode->held.caller != 0;
     held_write_begins(inode, &write, inode->attr.size, UINT32_MAX);
     kept_wait_turn(inode);
     const int queued = client_queue(inode->client, &inode->append_lock);
@@ -94,9 +65,7 @@ int client_append(struct client_file *file, struct buf_slice data, bool more)
             result = append_inode(file, data, more);
         while (result == -ERR_REVOKED || result == -ERR_TRUNCATED);
     }
-    /* H29 in held_recall.c. A yield after held_give would let a recall end before this. */
-    const bool goes_on = more && result >= 0 && write.number > inode->held.parts_ended;
-    held_set_part(inode, goes_on ? file : NULL);
+    part_done(file, &write, more && result >= 0);
     client_change_end(&change);
     fiber_mutex_unlock(&inode->append_lock);
     held_write_ends(inode, &write);

@@ -412,7 +412,7 @@ static may_yield int close_file(struct client_file *file, uint64_t deadline_ns)
         client_pages_forget(file->client, inode->ino); /* K11 in known.c */
         inode->held.paged = false;
     }
-    if (inode->held.part_of == file) { /* an append by another file may have begun */
+    if (inode->held.part_of == file) { /* a call by another file may have begun */
         held_set_part(inode, NULL);
         waitq_wake_all(&inode->held.wait);
     }

@@ -1,7 +1,7 @@
 /* SPDX-License-Identifier: MIT */
 /* write: into the inode while the file is small, else pieces of objects in parallel, and then the
  * new size (I5 to I8 in client.c). */
-#include "client/client_internal.h"
+#include "client/held_internal.h"
 
 #include <fcntl.h>
 #include <string.h>
@@ -291,8 +291,9 @@ bool client_must_append(const struct client_file *file)
 typedef may_yield int (*write_fn)(struct client_inode *inode, uint64_t offset,
                                   struct buf_slice data);
 
+/* part: NULL if the write belongs to no call in parts. */
 static may_yield int write_file(struct client_file *file, uint64_t offset, struct buf_slice data,
-                                write_fn fn)
+                                const struct client_part *part, write_fn fn)
 {
     if (data.bytes > CLIENT_IO_MAX)
         return -EINVAL;
@@ -309,6 +310,10 @@ static may_yield int write_file(struct client_file *file, uint64_t offset, struc
         result = client_must_append(file) ? -EPERM : loss_tell_write(file);
     if (result == 0)
         result = fn(inode, offset, data);
+    if (part && result != 1)
+        part_done(file, &write,
+                  part->more && result == 0 && inode->held.writer == CLIENT_WRITES_ALONE &&
+                      !PLANT(CLIENT_WRITE_PARTED));
     client_change_end(&change);
     held_write_ends(inode, &write);
     if (result == 0)
@@ -319,7 +324,13 @@ static may_yield int write_file(struct client_file *file, uint64_t offset, struc
 
 int client_write(struct client_file *file, uint64_t offset, struct buf_slice data)
 {
-    return write_file(file, offset, data, write_behind);
+    return write_file(file, offset, data, NULL, write_behind);
+}
+
+int client_write_part(struct client_file *file, uint64_t offset, struct buf_slice data,
+                      const struct client_part *part)
+{
+    return write_file(file, offset, data, part, write_behind);
 }
 
 static may_yield int write_alone(struct client_inode *inode, uint64_t offset, struct buf_slice data)
@@ -334,7 +345,8 @@ static may_yield int write_alone(struct client_inode *inode, uint64_t offset, st
     return taken ? 0 : 1;
 }
 
-int client_write_alone(struct client_file *file, uint64_t offset, struct buf_slice data)
+int client_write_alone(struct client_file *file, uint64_t offset, struct buf_slice data,
+                       const struct client_part *part)
 {
-    return write_file(file, offset, data, write_alone);
+    return write_file(file, offset, data, part, write_alone);
 }

@@ -7,7 +7,7 @@
  *
  * Way. /proc tells the flags of the call. Each buffer of a call takes a page of the request. So a
  * part *may be cut* unless it has fewer bytes than a request has pages. After such a part, a recall
- * waits, and appends go on (H29 in client/held_recall.c). Each call has the lock of the inode from
+ * waits, and writes go on (H29 in client/held_recall.c). Each call has the lock of the inode from
  * its first part to its last. So a visit takes that lock (latch.c), and gets it between two calls.
  *
  *     program:  |lock  part  part  part  unlock|            |lock  part: waits for the lease ...
@@ -20,20 +20,21 @@
  *     file from other mounts.
  * J3. If no visit is possible, a recall waits until no part has come for GAP_NS, or for
  *     UNVISITED_NS in all.
- * J4. A rename, a link or an unlink has the lock of its files, so their appends have ended. A visit
+ * J4. A rename, a link or an unlink has the lock of its files, so their writes have ended. A visit
  *     would close a circle of waits. It would wait for that call. The call may wait for a directory
  *     of another mount. The program that has locked that directory may wait for the recall.
  * J5. A recall also gives its visit up if that waits for the lock of the root for long. It then
  *     waits as in J3. An open in the root may have that lock, and wait for another mount whose
  *     visit is stuck in the same way.
- * J6. All parts of a call come from one thread. So an append by another thread ends the call, and
- *     so does a close by that thread. A visit may go by his descriptor.
+ * J6. All parts of a call come from one thread. So a write by another thread ends the call. So does
+ *     a close, an fsync, a lock or a stat by that thread. A visit may go by his descriptor.
  * J7. A write under the lease alone saves the question to /proc, unless its offset may be an old
  *     end. It may until the kernel surely has the size, and after any append: the parts of a call
  *     count on from the end that the kernel knew at its start.
+ * J8. ext4 does not order overwrites with O_DIRECT. So no recall waits for their next part. Such a
+ *     write at the end is awaited: it may be an append for which J7 has saved the question.
  *
- * Limits. Another mount may write into a call that stands still for 5 s, or after J3 or J5. So it
- * may into the first call with RWF_APPEND that it meets, if J7 has saved the question.
+ * Limits. Another mount may write into a call that stands still for 5 s, or after J3 or J5.
  * J4 goes by the last LOOKUP of the name. That is the wrong file if another mount has replaced the
  * name, and a second thread has found that out just before the request. */
 #include "front/fuse/append.h"
@@ -71,17 +72,35 @@ static bool may_be_cut(const struct fuse_front *front, const struct fuse_write_i
     return !is_direct || in->size >= front->features.io_bytes / PAGE_BYTES;
 }
 
+/* J8 */
+static bool is_unordered(const struct client_file *file, const struct fuse_write_in *in)
+{
+    struct wire_attr attr;
+    if (!(in->flags & O_DIRECT))
+        return false;
+    client_file_attr(file, &attr);
+    return in->offset < attr.size;
+}
+
+struct client_part fuse_part_begins(const struct fuse_request *request, struct client_file *file,
+                                    const struct fuse_write_in *in, bool is_direct)
+{
+    client_part_by(file, request->head.pid); /* J6 */
+    return (struct client_part){.more = may_be_cut(request->front, in, is_direct) &&
+                                        !is_unordered(file, in)};
+}
+
 /* J7. After an earlier daemon's append, the kernel's offset is not the end any more. */
 bool fuse_append_asks(const struct fuse_request *request, const struct fuse_write_in *in)
 {
     struct client *client = request->front->client;
     const uint64_t ino = request->head.nodeid;
-    return (in->flags & O_APPEND) || request->again || client_appender(client, ino) != 0 ||
+    return (in->flags & O_APPEND) || request->again || client_has_appended(client, ino) ||
            client_has_grown(client, ino);
 }
 
-enum fuse_append fuse_append_of(const struct fuse_request *request, struct client_file *file,
-                                const struct fuse_write_in *in, bool is_direct)
+bool fuse_append_of(const struct fuse_request *request, struct client_file *file,
+                    const struct fuse_write_in *in, bool is_direct, struct client_part *part)
 {
     struct fuse_front *front = request->front;
     struct fiber_mutex *turn = &front->append_turns[hash_u64(request->head.nodeid) % FUSE_WAITED];
@@ -89,33 +108,39 @@ enum fuse_append fuse_append_of(const struct fuse_request *request, struct clien
     const bool does = appends(request, file, in);
     fiber_mutex_unlock(turn);
     if (does)
-        client_append_by(file, request->head.pid); /* J6 */
-    return !does                              ? FUSE_NO_APPEND
-           : may_be_cut(front, in, is_direct) ? FUSE_APPEND_MAY_GO_ON
-                                              : FUSE_APPEND_ENDS;
+        part->more = may_be_cut(front, in, is_direct);
+    return does;
 }
 
 void fuse_append_passed(const struct fuse_request *request, const struct client_place *place)
 {
-    client_append_ended(request->front->client, fuse_ino_at(request->front, place));
+    client_parts_end(request->front->client, fuse_ino_at(request->front, place));
 }
 
-/* J6. A visit between the close and its RELEASE would keep the mount busy. */
-void fuse_append_closed(const struct fuse_request *request)
+/* No write makes these requests for its own file between two parts. */
+static bool is_other_call(uint32_t opcode)
+{
+    return opcode == FUSE_FLUSH || opcode == FUSE_FSYNC || opcode == FUSE_GETATTR ||
+           opcode == FUSE_STATX || opcode == FUSE_SETLK || opcode == FUSE_SETLKW;
+}
+
+/* J6. A visit between a close and its RELEASE would keep the mount busy. */
+void fuse_append_sees(const struct fuse_request *request)
 {
     struct client *client = request->front->client;
     const uint32_t thread = request->head.pid;
-    if (thread != 0 && thread == client_appender(client, request->head.nodeid))
-        client_append_ended(client, request->head.nodeid);
+    if (is_other_call(request->head.opcode) && thread != 0 &&
+        thread == client_part_caller(client, request->head.nodeid))
+        client_parts_end(client, request->head.nodeid);
 }
 
 void fuse_append_await(struct fuse_front *front, uint64_t ino)
 {
     const uint64_t end_ns = env_now_ns() + UNVISITED_NS;
-    for (uint64_t part_ns; (part_ns = client_append_part_ns(front->client, ino)) != 0;) {
+    for (uint64_t part_ns; (part_ns = client_part_ns(front->client, ino)) != 0;) {
         if (env_now_ns() < MIN(part_ns + GAP_NS, end_ns))
             fiber_sleep(NS_PER_MS);
         else
-            client_append_ended(front->client, ino);
+            client_parts_end(front->client, ino);
     }
 }

@@ -1,5 +1,5 @@
 /* SPDX-License-Identifier: MIT */
-/* Goal: a recall of the write lease ends between two appends, and never waits without a bound.
+/* Goal: a recall of the write lease ends between two writes, and never waits without a bound.
  * Method: requests as bytes in virtual time, with a client on fake servers behind them. The kernel
  * gives a visit the lock when the test says so. test/system/append_parts.py has the real one. */
 #include <fcntl.h>
@@ -13,6 +13,7 @@
 #include "front/fuse/request_test_util.h"
 
 enum { PART = 1000, LAST_PART = 10, WRITER = 7, OTHER_WRITER = 8 };
+enum { UNSEEN_WRITER = INT32_MAX, FAR = 1 << 20 }; /* /proc has no such thread */
 #define SOON_NS (5 * NS_PER_MS)
 
 static struct {
@@ -76,8 +77,16 @@ static may_yield void append(uint32_t thread, uint32_t bytes)
     serve(FUSE_WRITE, thread, slice_of(&in, sizeof in), slice_of(data, bytes));
 }
 
-/* With a call that has had one part. */
-static may_yield void start(bool has_visits)
+static may_yield void write_part(uint64_t offset, uint32_t flags, uint32_t write_flags)
+{
+    static const uint8_t data[PART];
+    const struct fuse_write_in in = {
+        .fh = test.fh, .offset = offset, .size = PART, .flags = flags, .write_flags = write_flags};
+    serve(FUSE_WRITE, write_flags ? 0 : UNSEEN_WRITER, slice_of(&in, sizeof in),
+          slice_of(data, PART));
+}
+
+static may_yield void open_file(bool has_visits)
 {
     const struct fuse_keep_fds fds = {.memory = -1, .keeper = -1};
     const struct fuse_create_in in = {.flags = O_CREAT | O_WRONLY | O_APPEND,
@@ -104,6 +113,12 @@ static may_yield void start(bool has_visits)
     test.ino = out.entry.nodeid;
     test.fh = out.open.fh;
     test.locked = true;
+}
+
+/* With a call that has had one part. */
+static may_yield void start(bool has_visits)
+{
+    open_file(has_visits);
     append(WRITER, PART);
 }
 
@@ -138,6 +153,33 @@ static void visited_body(void)
     CHECK(test.named_writer == WRITER);
     unlock();
     CHECK(ends_at(env_now_ns()));
+}
+
+/* Q3 in client/part.c */
+static void written_body(void)
+{
+    open_file(true);
+    write_part(FAR, O_WRONLY, 0);
+    write_part(0, O_WRONLY, FUSE_WRITE_CACHE);
+    recall();
+    fiber_sleep(NS_PER_S);
+    write_part(FAR + PART, O_WRONLY, 0);
+    CHECK(test.named_writer == UNSEEN_WRITER && !client_has_appended(test.front.client, test.ino));
+    unlock();
+    CHECK(ends_at(env_now_ns()));
+}
+
+/* J6, J8 */
+static void unawaited_body(void)
+{
+    open_file(true);
+    const struct fuse_fsync_in in = {.fh = test.fh};
+    write_part(FAR, O_WRONLY | O_DIRECT, 0);
+    CHECK(client_part_ns(test.front.client, test.ino) != 0);
+    serve(FUSE_FSYNC, UNSEEN_WRITER, slice_of(&in, sizeof in), slice_of("", 0));
+    CHECK(client_part_ns(test.front.client, test.ino) == 0);
+    write_part(FAR, O_WRONLY | O_DIRECT, 0);
+    CHECK(client_part_ns(test.front.client, test.ino) == 0);
 }
 
 static void last_part_body(void)
@@ -197,7 +239,7 @@ static void close_body(void)
     start(true);
     const struct fuse_flush_in in = {.fh = test.fh};
     serve(FUSE_FLUSH, OTHER_WRITER, slice_of(&in, sizeof in), slice_of("", 0));
-    CHECK(client_append_part_ns(test.front.client, test.ino) != 0);
+    CHECK(client_part_ns(test.front.client, test.ino) != 0);
     serve(FUSE_FLUSH, WRITER, slice_of(&in, sizeof in), slice_of("", 0));
     CHECK(ends_at(recall()) && test.named_writer == 0);
 }
@@ -209,7 +251,7 @@ static may_yield void first_part_beside(fiber_fn meanwhile, uint32_t thread)
     sim_pause(fake.server[1], true);
     fiber_spawn("meanwhile", meanwhile, NULL);
     append(thread, PART);
-    CHECK(client_append_part_ns(test.front.client, test.ino) != 0);
+    CHECK(client_part_ns(test.front.client, test.ino) != 0);
 }
 
 static may_yield void resume_fiber(void *arg)
@@ -267,6 +309,12 @@ static void test_visited(void **state)
     fake_play(20, close_body);
 }
 
+static void test_written(void **state)
+{
+    fake_play(20, written_body);
+    fake_play(20, unawaited_body);
+}
+
 static void test_unvisited(void **state)
 {
     fake_play(20, unvisited_body);
@@ -292,8 +340,8 @@ static void test_end(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_visited), cmocka_unit_test(test_unvisited),
+        cmocka_unit_test(test_visited),   cmocka_unit_test(test_unvisited),
         cmocka_unit_test(test_next_call), cmocka_unit_test(test_late_release),
-        cmocka_unit_test(test_end)};
+        cmocka_unit_test(test_end),       cmocka_unit_test(test_written)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

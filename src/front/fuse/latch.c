@@ -79,7 +79,7 @@ void fuse_latch_passed(const struct fuse_request *request, uint64_t ino)
 {
     unlatch(request->front, ino);
     if (request->head.opcode != FUSE_WRITE) /* that may be the next part */
-        client_append_ended(request->front->client, ino);
+        client_parts_end(request->front->client, ino);
 }
 
 /* Z3 */
@@ -130,9 +130,9 @@ static may_yield void visit_until_appended(struct fuse_front *front, uint64_t in
     const uint64_t root_ns = env_now_ns() + ROOT_NS;
     int result = -ERR_TIMED_OUT;
     while (result == -ERR_TIMED_OUT) {
-        if (client_append_part_ns(front->client, ino) == 0)
+        if (client_part_ns(front->client, ino) == 0)
             return;
-        result = fuse_visit_pass(front, ino, client_appender(front->client, ino),
+        result = fuse_visit_pass(front, ino, client_part_caller(front->client, ino),
                                  env_now_ns() + LOOK_NS);
         if (result == -ERR_TIMED_OUT && env_now_ns() >= root_ns &&
             fuse_visit_needs_root(front, ino, env_now_ns() + ROOT_NS))

@@ -257,15 +257,17 @@ static may_yield int write_part(struct fuse_request *request, struct client_file
 {
     if (in->write_flags & FUSE_WRITE_CACHE)
         return fuse_tail_write_back(request, file, in->offset, data);
-    int result = fuse_append_asks(request, in) ? 1 : client_write_alone(file, in->offset, data);
+    struct client_part part = fuse_part_begins(request, file, in, is_direct(file, in));
+    int result =
+        fuse_append_asks(request, in) ? 1 : client_write_alone(file, in->offset, data, &part);
     if (result != 1)
         return result;
-    const enum fuse_append kind = fuse_append_of(request, file, in, is_direct(file, in));
-    const bool appends = kind != FUSE_NO_APPEND, more = kind == FUSE_APPEND_MAY_GO_ON;
+    const bool appends = fuse_append_of(request, file, in, is_direct(file, in), &part);
     in->flags = appends ? in->flags | O_APPEND : in->flags & ~(uint32_t)O_APPEND;
     struct fuse_edit edit;
     fuse_edit_begins(request, &edit, request->head.nodeid);
-    result = appends ? client_append(file, data, more) : client_write(file, in->offset, data);
+    result = appends ? client_append(file, data, part.more)
+                     : client_write_part(file, in->offset, data, &part);
     fuse_edit_ends(&edit);
     if (appends && result >= 0 && !PLANT(FUSE_APPEND_MISCOUNTED))
         client_growth_missed(file, in->offset + in->size);
@@ -458,10 +460,8 @@ int fuse_op_flush(struct fuse_request *request)
         fuse_patience_ends(request);
     result = client_file_error(file);
     client_unlock(file, in.lock_owner);
-    if (client_file_access(file) & META_WRITES) {
-        fuse_append_closed(request);
+    if (client_file_access(file) & META_WRITES)
         fuse_latch_closes(request);
-    }
     file = fuse_handle_find(&request->front->handles, in.fh); /* the program may have died */
     if (file)
         client_locks_may_end(file);

@@ -196,6 +196,7 @@ void fuse_request_serve(struct fuse_request *request)
     if (asks) {
         request->writes_back = is_writeback(request);
         fuse_moved_sees(request);
+        fuse_append_sees(request);
         complete_cred(request);
         fuse_patience_begin(request);
         share_begin(request, &touches);
