@@ -47,7 +47,10 @@ void client_growth_missed(struct client_file *file, uint64_t size);
 void client_size_told(struct client *client, uint64_t ino, uint64_t size);
 /* What an adapter knows of the call to which a write belongs (part.c). */
 struct client_part {
-    bool more; /* another part may follow */
+    bool more;      /* another part may follow, */
+    bool is_likely; /* and it is worth a question to a server that it does */
+    bool is_loose;  /* the call needs no order among those who share the write lease */
+    uint64_t bytes; /* of the call from here on, if this is its first part; 0: not known */
 };
 /* As client_write. No other client writes between the parts of one call, if each comes within five
  * seconds. The adapter serves one such call of a file at a time. */
@@ -96,7 +99,7 @@ void client_parts_end(struct client *client, uint64_t ino);
  * known one has ended. client_part_caller: the last such number. */
 void client_part_by(struct client_file *file, uint32_t caller);
 uint32_t client_part_caller(struct client *client, uint64_t ino);
-/* Has a known caller appended to this open file? */
+/* Has this open file had an append, and is its last caller known? */
 bool client_has_appended(struct client *client, uint64_t ino);
 /* client_flush_all, if another process continues the session. It gets the write leases of files
  * whose call may go on. */

@@ -16,7 +16,7 @@
  *
  * Four files share struct client_held, and the numbers of their invariants.
  *
- *     held.c         a call needs the write lease    H1 H3 H4 H6 H11 H12 H21 H22 H23 H27 H30
+ *     held.c         a call needs the write lease    H1 H3 H4 H6 H11 H12 H21 H22 H23 H27 H30 H31
  *     held_pages.c   an adapter gets bytes to keep   H5 H10 H13 H14
  *     held_open.c    a file is opened or closed      H7 H19 H24 H25
  *     held_recall.c  a server recalls either         H2 H8 H9 H15 H16 H17 H18 H20 H26 H29
@@ -53,7 +53,10 @@
  * H30. The last process may have ended between two parts of a call (H29 in held_recall.c). It keeps
  *     that lease. The kept row of the file says so from before a part is answered, and no longer
  *     than the lease is ours alone. An append says so before it is taken. A recall then waits for
- *     the next part, unless a server says that we were fenced. Writes ask as in H11 meanwhile. */
+ *     the next part, unless a server says that we were fenced. Writes ask as in H11 meanwhile.
+ * H31. A recall of a shared lease also waits for the next part. So that part prolongs the lease
+ *     without a wait, and its other questions do not recall it. Who needs the lease alone ends the
+ *     call first. */
 #include "client/held_internal.h"
 
 #include "base/assert.h"
@@ -76,7 +79,7 @@ static void keep_part(const struct client_file *file, bool goes_on)
     if (!row || row->ino != file->inode->ino || row->open_id != file->open_id)
         return;
     const struct client_held *held = &file->inode->held;
-    const uint32_t kind = held->appended ? KEPT_PARTS_APPENDED : KEPT_PARTS_WRITTEN;
+    const uint32_t kind = held->has_appended ? KEPT_PARTS_APPENDED : KEPT_PARTS_WRITTEN;
     row->caller = held->caller;
     if (row->in_parts != (goes_on ? kind : 0)) /* a lone writer saves the barrier */
         __atomic_store_n(&row->in_parts, goes_on ? kind : 0, __ATOMIC_SEQ_CST);
@@ -85,12 +88,16 @@ static void keep_part(const struct client_file *file, bool goes_on)
 void held_set_part(struct client_inode *inode, const struct client_file *file)
 {
     struct client_held *held = &inode->held;
-    keep_part(file, true);
+    keep_part(file, held->writer != CLIENT_SHARES_WRITES);
     if (held->part_of != file)
         keep_part(held->part_of, false);
     held->part_of = file;
-    if (file)
+    if (file) {
         held->part_ns = env_now_ns();
+    } else {
+        held->wanted_ns = 0;
+        held->claim = (struct client_claim){0};
+    }
 }
 
 void held_learn(struct client_inode *inode, const struct meta_call *meta, uint64_t asked_ns)
@@ -99,7 +106,7 @@ void held_learn(struct client_inode *inode, const struct meta_call *meta, uint64
     struct client_held *held = &inode->held;
     if (attr->flags & ATTR_WRITER)
         behind_learn(inode, meta->rep.grants);
-    else
+    else if (!(attr->flags & ATTR_WRITERS) || held->writer != CLIENT_SHARES_WRITES)
         held_set_part(inode, NULL);
     const bool overtaken = known_is_recalled(inode->client, inode->ino, asked_ns, attr->change) ||
                            asked_ns <= inode->client->fenced_ns;
@@ -233,7 +240,7 @@ void held_inherit(struct client_file *file, uint32_t in_parts, uint32_t caller)
     if (!in_parts)
         return;
     held->caller = caller;
-    held->appended = in_parts == KEPT_PARTS_APPENDED && caller != 0;
+    held->has_appended = in_parts == KEPT_PARTS_APPENDED;
     held_set_part(file->inode, file);
 }
 
@@ -259,6 +266,16 @@ static bool inherits_part(const struct client_inode *inode)
     return inode->held.writer == CLIENT_READS_ONLY && held_awaits_part(inode);
 }
 
+static bool shares_in_parts(const struct client_inode *inode)
+{
+    return inode->held.writer == CLIENT_SHARES_WRITES && held_awaits_part(inode);
+}
+
+uint32_t held_part_flags(const struct client_inode *inode)
+{
+    return shares_in_parts(inode) ? META_WRITER : 0;
+}
+
 /* H11, H21, H30 */
 static bool owes_write(const struct client_inode *inode)
 {
@@ -269,12 +286,12 @@ static bool owes_write(const struct client_inode *inode)
 uint32_t held_hurry_flags(const struct client_inode *inode)
 {
     const struct client_held *held = &inode->held;
-    const bool inherits = inode->restored || inherits_part(inode); /* H12, H30 */
-    const bool hurries =
-        held->writer == CLIENT_WRITES_ALONE || inherits || (held->recalls > 0 && owes_write(inode));
+    const bool inherits = inode->restored || inherits_part(inode);                    /* H12, H30 */
+    const bool holds = held->writer == CLIENT_WRITES_ALONE || shares_in_parts(inode); /* H31 */
+    const bool hurries = holds || inherits || (held->recalls > 0 && owes_write(inode));
     const bool has_given_up = held->given_up_ns != 0 && !PLANT(CLIENT_STILL_AFTER_END); /* H27 */
-    const bool may_have = held->writer == CLIENT_WRITES_ALONE ||
-                          held->recalls > held->page_recalls || (inherits && !has_given_up);
+    const bool may_have =
+        holds || held->recalls > held->page_recalls || (inherits && !has_given_up);
     return (hurries && may_have ? META_WRITER_STILL : 0) |
            (hurries || held->users > 0 || held->page_recalls > 0 ? META_YIELDS : 0); /* H5 */
 }
@@ -324,6 +341,10 @@ static bool drops_pages(const struct client_inode *inode)
 int held_take_writer(struct client_inode *inode, bool alone)
 {
     struct client_held *held = &inode->held;
+    if (alone && held->writer == CLIENT_SHARES_WRITES) { /* H31 */
+        held_set_part(inode, NULL);
+        waitq_wake_all(&held->wait);
+    }
     const bool goes_on = held_awaits_part(inode) || drops_pages(inode);
     const bool is_awaited = inode->held.heirs > 0 || inherits_part(inode); /* H21, H30 */
     if (!is_awaited && (!goes_on || !held_has_writer(inode, alone)))

@@ -14,6 +14,14 @@ struct meta_call;
 
 enum client_writer { CLIENT_READS_ONLY, CLIENT_SHARES_WRITES, CLIENT_WRITES_ALONE };
 
+/* The bytes of a call in parts under a shared write lease (part.c). */
+struct client_claim {
+    uint64_t from;
+    uint64_t next; /* where its next part begins */
+    uint64_t to;   /* 0: there is no such call */
+    bool grows;    /* nobody knows where the call ends */
+};
+
 struct client_held {
     enum client_writer writer;
     uint64_t writer_ns;    /* when the server said so last: it is good for META_LEASE_NS */
@@ -45,10 +53,13 @@ struct client_held {
     struct list writes;
     uint64_t write_count;
     const struct client_file *part_of; /* whose call may have another part; or NULL */
+    uint64_t part_number;              /* of the write that has said so last */
     uint64_t parts_ended;              /* no part follows the writes up to this number */
     uint64_t part_ns;                  /* when its last part has ended */
+    uint64_t wanted_ns;                /* since when a recall waits for that call; or 0 */
     uint32_t caller;                   /* client_part_by */
-    bool appended;                     /* client_has_appended */
+    bool has_appended;                 /* client_has_appended */
+    struct client_claim claim;
     struct client_turn turn;
     struct waitq wait;
 };
@@ -100,6 +111,8 @@ void held_unsettle(struct client_inode *inode, bool uses);
 void held_settle(struct client_inode *inode, bool uses);
 /* From now on another part of a call by this file may follow. NULL: none may. */
 void held_set_part(struct client_inode *inode, const struct client_file *file);
+/* META_WRITER if a question must not recall the write lease that we share (H31); or 0. */
+uint32_t held_part_flags(const struct client_inode *inode);
 /* The file is open for reading and writing now: pages are good only under the write lease. */
 void held_mixes(struct client_file *file);
 /* A file is closed. was_mixed: it was the last one open for reading and writing. Give back the

@@ -131,7 +131,7 @@ static may_yield bool drain(struct client_inode *inode, bool writer, uint64_t de
         const bool can_shed = held->writer == CLIENT_WRITES_ALONE && !PLANT(CLIENT_SHED_OUTLASTS);
         const bool sheds = held->sheds > 0 && (!writer || can_shed);
         const bool busy = writer ? held->users > (stuck ? held->lent : 0) : held->lent > 0;
-        const bool in_parts = writer && held_awaits_part(inode);
+        const bool in_parts = writer && part_is_awaited(inode);
         if (!busy && !sheds && !latched && !in_parts) /* H5, H16, H18, H20, H29 */
             return true;
         if ((latched || in_parts) && inode->client->latched)

@@ -111,7 +111,8 @@ int client_inode_refresh(struct client_inode *inode)
     struct wire_attr attr;
     struct meta_call meta = {
         .type = RPC_GETATTR,
-        .req = {.ino = inode->ino, .flags = inode->held.users > 0 ? META_WRITER : 0},
+        .req = {.ino = inode->ino,
+                .flags = inode->held.users > 0 ? META_WRITER : held_part_flags(inode)},
     };
     return meta_call_attr(inode->client, NULL, &meta, &attr);
 }

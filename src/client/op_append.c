@@ -49,7 +49,7 @@ int client_append(struct client_file *file, struct buf_slice data, bool more)
     struct client_change change;
     struct client_verb verb;
     client_verb_begin(&verb, inode->client);
-    inode->held.appended |= inode->held.caller != 0;
+    inode->held.has_appended = true;
     held_write_begins(inode, &write, inode->attr.size, UINT32_MAX);
     kept_wait_turn(inode);
     const int queued = client_queue(inode->client, &inode->append_lock);

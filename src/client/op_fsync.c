@@ -18,7 +18,10 @@
 static may_yield int sync_meta(struct client *client, uint64_t ino, uint32_t *ret_group,
                                uint32_t *ret_cold_starts)
 {
-    struct meta_call meta = {.type = RPC_SYNC, .req.ino = ino};
+    /* O_SYNC asks between two parts of a call (H31 in held.c). */
+    const struct client_inode *inode = client_inode_find(client, ino);
+    struct meta_call meta = {.type = RPC_SYNC,
+                             .req = {.ino = ino, .flags = inode ? held_part_flags(inode) : 0}};
     int result = meta_call(client, NULL, &meta);
     *ret_group = meta.call.answered_by_group;
     *ret_cold_starts = meta.call.cold_starts;

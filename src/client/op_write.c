@@ -308,12 +308,12 @@ static may_yield int write_file(struct client_file *file, uint64_t offset, struc
     int result = client_write_begin(&change, inode);
     if (result == 0)
         result = client_must_append(file) ? -EPERM : loss_tell_write(file);
+    if (result == 0 && part && fn == write_behind)
+        result = part_order(file, offset, data.bytes, part);
     if (result == 0)
         result = fn(inode, offset, data);
     if (part && result != 1)
-        part_done(file, &write,
-                  part->more && result == 0 && inode->held.writer == CLIENT_WRITES_ALONE &&
-                      !PLANT(CLIENT_WRITE_PARTED));
+        part_done(file, &write, result == 0 && part_goes_on(inode, part));
     client_change_end(&change);
     held_write_ends(inode, &write);
     if (result == 0)

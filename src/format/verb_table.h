@@ -32,7 +32,10 @@ META_VERB(WALK_STEP, walk_step, 142, READ, 0)
  * cookie = the directory above it, or 0; eof: that one is of the present. mode 1: -EACCES if none
  * of the key's users may search ino. */
 META_VERB(ANCESTOR, ancestor, 143, READ, 0)
-/* ino -> attr; with ATTR_SPLIT, cookie = how many names the shard has */
+/* ino -> attr; with ATTR_SPLIT, cookie = how many names the shard has.
+ * With META_WRITER, claim, cap, offset = first byte, size = end: a sharer of the write lease is
+ * about to write these bytes (meta/claim.c). -EAGAIN: he has to get the lease alone. An older
+ * server refuses nobody. */
 META_VERB(GETATTR, getattr, 41, READ, 0)
 /* ino, value = u64[] of inodes of its group, META_ATTRS_MAX at most -> tail: struct wire_attr[].
  * It waits for nothing and recalls nothing: ino is 0 in those that are not at hand. */

@@ -130,8 +130,8 @@ enum wire_meta_flags {
     META_XATTR_REPLACE = 256,
     META_UNSURE = 256, /* GROW: a write got no answer. Its bytes may lie behind the end. */
     META_RETRY = 512,  /* this may be a repetition: look the result up first */
-    /* GROW, CREATE: the caller wants the write lease. GETATTR, INLINE_READ: he is using it, so it
-     * is not to be recalled from those who share it. */
+    /* GROW, CREATE: the caller wants the write lease. GETATTR, INLINE_READ, SYNC: he is using it,
+     * so it is not to be recalled from those who share it. */
     META_WRITER = 1024,
     META_KEEP_SIZE = 2048, /* INLINE_WRITE: what lies behind the end is not written */
     META_ALONE = 4096,     /* GROW: and does not share it */
@@ -200,6 +200,7 @@ struct wire_meta_req {
     union {
         uint64_t open_id;
         uint64_t grant; /* GROW: wire_grant of when the caller had the write lease alone last */
+        uint64_t claim; /* GETATTR: greater than the session's last one; 0: it claims nothing */
     };
     struct file_time atime;
     struct file_time mtime;

@@ -10,6 +10,7 @@
 #include "base/siphash.h"
 #include "data/data.h"
 #include "data/snapshots.h"
+#include "meta/claim.h"
 #include "meta/key.h"
 #include "meta/lease.h"
 #include "meta/meta.h"
@@ -171,6 +172,7 @@ struct meta_group {
     struct htable opens;          /* and how */
     struct siphash_key open_key;  /* for the hashes of the last two */
     struct htable writer_recalls; /* struct writer_recall */
+    struct claims claims;         /* of those who share write leases */
     struct htable replays;        /* struct meta_replay */
     struct htable callers;        /* struct meta_caller */
     uint64_t returns; /* counts sessions that asked again after they had counted as silent */

@@ -4,6 +4,7 @@
 #include "meta/accessed.h"
 #include "meta/clone.h"
 #include "meta/shard.h"
+#include "meta/writer.h"
 
 enum { LOOKUP_TRIES = 8 };
 
@@ -121,6 +122,8 @@ may_yield int op_getattr(struct meta_op *op)
 {
     struct disk_inode row;
     int result = op_inode(op, op->req->ino, &row);
+    if (result == 0 && (op->req->flags & META_WRITER) && op->req->claim != 0)
+        result = writer_claim(op, &row);
     if (result < 0)
         return result;
     op_reply_attr(op, op->req->ino, &row);

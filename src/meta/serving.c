@@ -62,6 +62,7 @@ static struct meta_group *group_new(struct meta_service *service, struct group *
     htable_init(&mg->opens);
     mg->open_key.words[0] = mg->txn_number; /* no client knows it */
     htable_init(&mg->writer_recalls);
+    claims_init(&mg->claims);
     range_init(mg);
     snapshot_hold_init(&mg->hold);
     waitq_init(&mg->changed);
@@ -105,6 +106,7 @@ void meta_group_put(struct meta_group *mg)
     htable_fini(&mg->absent);
     assert(mg->writer_recalls.count == 0);
     htable_fini(&mg->writer_recalls);
+    claims_fini(&mg->claims);
     snapshots_fini(&mg->snapshots);
     usages_fini(&mg->usages);
     dues_fini(&mg->dues);

@@ -18,7 +18,8 @@
  * lease that goes to and fro with each write would cost more than the write. So if the lease had to
  * be recalled lately, and another client has the file open for writing, the next ones share it.
  * Those who share it write through, and tell a new size before they answer. An append needs the
- * lease alone, because its place is the end of the file.
+ * lease alone, because its place is the end of the file. So does a large write that overlaps one of
+ * another sharer (claim.c).
  *
  * Mounts that have the file open for reading and writing need it alone, too (client/held.c). They
  * take turns: the recall tells the holder how many rivals he has, and he may go on for a moment
@@ -225,6 +226,7 @@ static may_yield int take_back(struct meta_op *op, struct writer_recall *recall)
     do
         result = hand_over(op, recall->ino, &over);
     while (result == 1);
+    claims_end(&op->mg->claims, recall->ino);
     return result;
 }
 
@@ -304,6 +306,16 @@ int writer_stop(struct meta_txn *txn, const struct txn_inode *inode)
     return -ERR_LEASED;
 }
 
+int writer_claim(struct meta_op *op, const struct disk_inode *row)
+{
+    const struct wire_meta_req *req = op->req;
+    const struct claim claim = {req->session, req->claim, req->offset, req->size};
+    if (row->writer != META_WRITERS || req->snapshot != 0 || claim.from >= claim.to)
+        return -EAGAIN;
+    const int result = op_check_use(op, req->ino, row, CAP_WRITES);
+    return result < 0 || claims_take(&op->mg->claims, req->ino, &claim) ? result : -EAGAIN;
+}
+
 void writer_changes(struct txn_inode *inode)
 {
     const bool is_held = inode->row.writer != 0 && inode->row.writer != META_WRITERS;
@@ -344,6 +356,8 @@ int writer_grant(struct meta_op *op, struct meta_txn *txn, struct txn_inode *ino
             writer_changes(inode);
         row->writer =
             wanted && !(op->req->flags & META_ALONE) && !op->applies ? META_WRITERS : session;
+        if (row->writer == META_WRITERS)
+            claims_begin(&op->mg->claims, inode->ino);
         row->change++; /* so that the new holder can tell this grant from one that was recalled */
         inode->dirty = true;
         inode->data = true; /* L1 */

@@ -30,6 +30,9 @@ may_yield must_check int writer_lock(struct meta_op *op, struct meta_txn *txn,
 /* Make sure that nobody has the write lease of an inode that is locked, the asking client included.
  * 0, -ERR_LEASED: as of writer_lock. */
 must_check int writer_stop(struct meta_txn *txn, const struct txn_inode *inode);
+/* Serve the claim of a GETATTR that has read the row. 0; -EAGAIN: it is refused, or nobody shares
+ * the lease; -EACCES. */
+must_check int writer_claim(struct meta_op *op, const struct disk_inode *row);
 /* An answer tells the holder that he has the write lease alone. */
 void writer_prolongs(struct meta_group *mg, uint64_t ino);
 /* The transaction changes the bytes or the size of a regular file, or lets somebody change them. */

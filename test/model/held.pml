@@ -16,7 +16,7 @@
  * (H20, H21), bytes that wait in behind.c, two recalls of pages at once (H17). Pages beside fences
  * (H23). The deadline of a drain of pages. A CREATE that finds the file. A drop goes around a
  * READ that waits for the lease (front/fuse/notify.c), but not around a WRITE that has its page
- * locked. So the model's READ is awaited, and stands for both. Appends in parts (H29, H30). L8 for
+ * locked. So the model's READ is awaited, and stands for both. Calls in parts (H29 to H31). L8 for
  * appenders, and for those who only look at the inode.
  * Rules. H27 keeps P1, and so do H4 and L10 if A is silent. H26 keeps P2 and P3. L8 keeps P4. H16,
  * H25 and L4 keep P5. No property here needs the exception in L8 for who hurries, so it has no

@@ -10,7 +10,7 @@
  * Time. A tick ends each write lease that a mount had asked for before it.
  * Left out. Pages are recalled in one step, and the next primary knows who has them (writer.pml).
  * The fence (fence.pml). L4 and L8, and a lease that is prolonged beside a recall: held.pml has
- * them for a lease that is not shared. Cold starts.
+ * them for a lease that is not shared. Cold starts. Claims (src/meta/claim.c).
  *
  * Properties.
  *  P1 While a mount writes, no other one has pages.                              (write)

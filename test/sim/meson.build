@@ -13,7 +13,7 @@ foreach name : ['meta_model', 'meta_posix', 'meta_stress', 'meta_txn']
     include_directories: inc, link_with: sim_libs, dependencies: [scenes, isal, xxhash]),
     suite: 'unit', timeout: 300)
 endforeach
-foreach name : ['accessed', 'ahead', 'answer', 'asleep', 'behind', 'between', 'border', 'cache', 'clock', 'closed', 'cold', 'crowd', 'cut', 'door', 'ended', 'fence', 'first', 'fixed', 'fsck', 'halfway', 'halves', 'holes', 'hour', 'isolated', 'job', 'keys', 'lasting', 'limits', 'links', 'locks', 'mapped', 'numbers', 'order', 'overlap', 'overtaken', 'past', 'quota', 'ranges', 'ranks', 'recall', 'relay', 'relocate', 'reopen', 'retain', 'rewrite', 'rot', 'running', 'schedule', 'session', 'share', 'sharers', 'slow', 'squeeze', 'stranger', 'strays', 'stream', 'thaw', 'times', 'trash', 'trim', 'turn', 'unfinished', 'unsure', 'walk', 'xattr', 'yield']
+foreach name : ['accessed', 'ahead', 'answer', 'asleep', 'behind', 'between', 'border', 'cache', 'clock', 'closed', 'cold', 'crowd', 'cut', 'door', 'ended', 'fence', 'first', 'fixed', 'fsck', 'halfway', 'halves', 'holes', 'hour', 'isolated', 'job', 'keys', 'lasting', 'limits', 'links', 'locks', 'mapped', 'numbers', 'order', 'overlap', 'overtaken', 'past', 'quota', 'ranges', 'ranks', 'recall', 'relay', 'relocate', 'reopen', 'retain', 'rewrite', 'rot', 'running', 'schedule', 'session', 'share', 'sharers', 'slow', 'squeeze', 'stranger', 'strays', 'stream', 'thaw', 'times', 'trash', 'trim', 'turn', 'unfinished', 'unsure', 'walk', 'whole', 'xattr', 'yield']
   test('sim-' + name, executable(name + '_test', files(name + '_test.c'),
     include_directories: inc, link_with: sim_libs, dependencies: [scenes, isal, xxhash]), suite: 'unit',
     timeout: 120)

@@ -5,7 +5,7 @@
  * mount cuts the file. When it has been told that this is done, the silent mount must have been
  * fenced, or its write could come later. A mount that shared the lease, and has closed the file and
  * gone before, is asked by nobody.
- * In another scene a client that may not write asks for the shared lease alone.
+ * In another scene a client that may not write asks for the shared lease alone, and claims bytes.
  * In a third one a sharer has answered a recall, and asks whether he still has the lease, while the
  * recall waits for another one. In a fourth one a holder hears no recall, prolongs his lease, and
  * is cut off. In a fifth one he cuts the file while a reader waits for him.
@@ -154,6 +154,9 @@ static void guest_fiber(void *arg)
     struct forger forger = forger_new(map);
     struct wire_meta_req req = {.flags = META_WRITER | META_ALONE,
                                 .ino = client_file_ino(run->mounts[0].file)};
+    const struct wire_meta_req claim = {
+        .flags = META_WRITER, .ino = req.ino, .size = 1, .claim = 1};
+    EXPECT(forger_say(&forger, RPC_GETATTR, claim) == -EACCES);
     EXPECT(forger_say(&forger, RPC_GROW, req) == -EACCES);
     req.flags = 0;
     CHECK(forger_say(&forger, RPC_GETATTR, req));

@@ -2,10 +2,13 @@
 # SPDX-License-Identifier: MIT
 """Of writes that several mounts make to the same bytes at once, one wins as a whole (client/part.c)."""
 import contextlib
+import itertools
 import mmap
 import multiprocessing
 import os
+import re
 import select
+import signal
 import time
 
 import cluster
@@ -14,7 +17,9 @@ from cluster import Cluster, check, put, read, wait_for
 from forks import end, start, stopped
 
 MIB = 1 << 20
-ROUNDS = 8
+ROUNDS = 6
+HEAD, SLOW_BYTES = 8192, 2 * MIB + 1
+NUMBERS = itertools.count()
 FORK = multiprocessing.get_context("fork")
 
 
@@ -31,6 +36,10 @@ def by_buffers(fd, data, offset):
     """/proc does not show how long this call is."""
     step = len(data) // 600 + 1
     return os.pwritev(fd, [data[at:at + step] for at in range(0, len(data), step)], offset)
+
+
+def by_flag(fd, data, _):
+    return os.pwritev(fd, [data], 0, os.RWF_APPEND)
 
 
 def race(tops, flags, write, offset, size):
@@ -60,40 +69,60 @@ def race(tops, flags, write, offset, size):
     check(took < 4 * ROUNDS, f"{what}: {took:.1f} s, so a recall has waited for its own mount")
 
 
-def stalled(paths, slow, flags, rwf=0):
-    """The last page of the call is a mapped file whose mount is stopped. The other mount writes meanwhile."""
+def stands_in_fault(pid):
+    """A stat would recall a shared lease, and wait for the call."""
+    return re.search("folio|page", cluster.read_text(f"/proc/{pid}/wchan"))
+
+
+def kill_daemon(demo):
+    old = demo.mount_pid()
+    os.kill(old, signal.SIGKILL)
+    wait_for(lambda: not cluster.start_ticks(old), 20, "the end of the daemon", step=0.001)
+
+
+def stalled(tops, slow, flags, write, offset=0, shares=False, before=None):
+    """The last page of the call is of a mapped file whose mount is stopped. The other mount writes meanwhile.
+    before: what happens just before that."""
     slow_path, slow_pid = slow
-    size, (ready, is_ready), (go, goes), (done, is_done) = 2 * MIB + 1, os.pipe(), os.pipe(), os.pipe()
+    (ready, is_ready), (go, goes), (done, is_done) = os.pipe(), os.pipe(), os.pipe()
+    name = f"stalled{next(NUMBERS)}"
+    paths = [f"{top}/{name}" for top in tops[:2]]
     put(paths[0], b"")
+    fds = [os.open(path, flags) for path in paths[:1 + shares]]
+    for fd in fds * 3:
+        os.pwrite(fd, bytes(HEAD), 0)
+    if not shares:  # the mount saves its look at /proc from now on (J7 in front/fuse/append.c)
+        os.fstat(fds[0])
 
     def write_slowly():
-        fd, source = os.open(paths[0], flags), os.open(slow_path, os.O_RDONLY)
+        source = os.open(slow_path, os.O_RDONLY)
+        data = mmap.mmap(source, SLOW_BYTES, access=mmap.ACCESS_COPY)
+        data[:-1] = b"a" * (SLOW_BYTES - 1)
+        data.madvise(mmap.MADV_DONTNEED, SLOW_BYTES - 1, 1)
         os.posix_fadvise(source, 0, 0, os.POSIX_FADV_DONTNEED)
-        buffers = [buffer_of(b"a", size - 1), mmap.mmap(source, 1, access=mmap.ACCESS_COPY)]
-        for _ in range(3):  # the mount gets the lease, and the kernel the size (J7 in front/fuse/append.c)
-            os.pwrite(fd, bytes(8192), 0)
-            os.fstat(fd)
         os.write(is_ready, b"!")
         os.read(go, 1)
-        return os.pwritev(fd, buffers, 0, rwf) == size
+        return write(fds[0], data, offset) == SLOW_BYTES
 
     def write_beside():
-        fd = os.open(paths[1], flags)
-        os.pwritev(fd, [buffer_of(b"b", size)], 0, rwf)
+        write(fds[1] if shares else os.open(paths[1], flags), buffer_of(b"b", SLOW_BYTES), offset)
         os.write(is_done, b"!")
 
     first = start(write_slowly)
     os.read(ready, 1)
     with stopped(slow_pid):
         os.write(goes, b"!")
-        wait_for(lambda: os.stat(paths[0]).st_size > 8192, 20, "the first part", step=0.001)
+        wait_for(lambda: stands_in_fault(first), 20, "the first parts", step=0.001)
+        if before:
+            before()
         second = start(write_beside)
         select.select([done], [], [], STALL_S)
     end(first, "the slow write")
     end(second, "the other mount's write")
-    wanted = bytes(8192) + b"a" * size + b"b" * size if rwf else b"b" * size
-    check(read(paths[1]) == wanted, f"flags {flags:o}, {rwf=}: another mount has written into a call")
-    for fd in ready, is_ready, go, goes, done, is_done:
+    wanted = (b"a" * SLOW_BYTES if write == by_flag else b"") + b"b" * SLOW_BYTES
+    check(read(paths[1])[HEAD if write == by_flag else offset:] == wanted,
+          f"flags {flags:o}, {write.__name__} at {offset}, {shares=}: another mount has written into a call")
+    for fd in ready, is_ready, go, goes, done, is_done, *fds:
         os.close(fd)
 
 
@@ -101,17 +130,22 @@ def test():
     demo = Cluster(nodes=1, copies=1)
     with contextlib.ExitStack() as stack:
         tops = [demo.mnt] + [stack.enter_context(demo.second_mount(name=name)) for name in ("other", "third")]
-        put(f"{demo.mnt}/source", b"a")
+        put(f"{demo.mnt}/source", b"a" * SLOW_BYTES)
         slow = f"{tops[2]}/source", cluster.child(demo.keeper_pid("third"))
-        for flags, rwf in (os.O_WRONLY, 0), (os.O_RDWR, 0), (os.O_WRONLY, os.RWF_APPEND):
-            stalled([f"{top}/stalled{flags}-{rwf}" for top in tops[:2]], slow, flags, rwf)
-        for flags in (os.O_RDWR,):
+        stalled(tops, slow, os.O_WRONLY, by_pwrite, HEAD)
+        stalled(tops, slow, os.O_RDWR, by_write, HEAD + 100)
+        stalled(tops, slow, os.O_WRONLY, by_flag)
+        stalled(tops, slow, os.O_WRONLY, by_write, HEAD, shares=True)
+        stalled(tops, slow, os.O_WRONLY | os.O_DSYNC, by_pwrite, HEAD + 100, shares=True)
+        stalled(tops, slow, os.O_WRONLY, by_pwrite, HEAD, before=lambda: kill_daemon(demo))
+        for flags in os.O_WRONLY, os.O_RDWR:
             race(tops[:2], flags, by_pwrite, 0, 4 * MIB)
             race(tops, flags, by_write, 0, 4 * MIB)
             race(tops, flags, by_pwrite, 5000, 3 * MIB + 7)
             race(tops[:2], flags, by_write, MIB - 30000, 60000)
             race(tops, flags, by_buffers, 100, 3 * MIB)
             race(tops[:2], flags, by_buffers, 8192, 9000)
+        race(tops[:2], os.O_WRONLY | os.O_DSYNC, by_pwrite, 0, 2 * MIB)
 
 
 cluster.main(test)

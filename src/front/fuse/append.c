@@ -33,6 +33,9 @@
  *     count on from the end that the kernel knew at its start.
  * J8. ext4 does not order overwrites with O_DIRECT. So no recall waits for their next part. Such a
  *     write at the end is awaited: it may be an append for which J7 has saved the question.
+ * J9. Mounts that share the write lease pay for each call that may go on (client/part.c). So they
+ *     go by /proc, which they ask anyway. It shows the length of a write or pwrite. Of a writev it
+ *     shows how many buffers there are. Other calls are taken to have USUAL_BUFFERS at most.
  *
  * Limits. Another mount may write into a call that stands still for 5 s, or after J3 or J5.
  * J4 goes by the last LOOKUP of the name. That is the wrong file if another mount has replaced the
@@ -45,7 +48,7 @@
 #include "base/hash.h"
 #include "front/fuse/patience.h"
 
-enum { PAGE_BYTES = 4096 };
+enum { PAGE_BYTES = 4096, USUAL_BUFFERS = 16 };
 #define GAP_NS       (50 * NS_PER_MS)
 #define UNVISITED_NS (200 * NS_PER_MS)
 
@@ -55,14 +58,14 @@ static bool may_run_on(const struct fuse_write_in *in)
     return in->write_flags & FUSE_WRITE_LOCKOWNER;
 }
 
-static may_yield bool appends(const struct fuse_request *request, const struct client_file *file,
-                              const struct fuse_write_in *in)
+static may_yield struct fuse_write_call call_of(const struct fuse_request *request,
+                                                const struct client_file *file,
+                                                const struct fuse_write_in *in)
 {
     struct wire_attr attr;
     client_file_attr(file, &attr);
     const bool at_end = (in->flags & O_APPEND) && in->offset == attr.size;
-    const int flags = at_end ? 0 : fuse_caller_rwf(request, may_run_on(in));
-    return in->flags & O_APPEND ? !(flags & RWF_NOAPPEND) : (flags & RWF_APPEND) != 0;
+    return at_end ? (struct fuse_write_call){0} : fuse_caller_write(request, may_run_on(in));
 }
 
 /* The kernel also cuts a write through pages where it lacks one, or fails to copy. */
@@ -99,16 +102,33 @@ bool fuse_append_asks(const struct fuse_request *request, const struct fuse_writ
            client_has_grown(client, ino);
 }
 
+/* J9. Each buffer may begin and end in a page of its own. */
+static void learn_call(const struct fuse_front *front, const struct fuse_write_in *in,
+                       bool is_direct, const struct fuse_write_call *call, struct client_part *part)
+{
+    const uint64_t buffers = call->buffers ? call->buffers : USUAL_BUFFERS;
+    const bool is_full =
+        in->size / PAGE_BYTES + 2 * buffers >= front->features.io_bytes / PAGE_BYTES;
+    const uint64_t bytes = call->end > in->offset ? call->end - in->offset : call->bytes;
+    part->is_loose = in->flags & O_DIRECT;
+    part->bytes = bytes >= in->size && !part->is_loose ? bytes : 0;
+    part->more = part->more && part->bytes != in->size;
+    part->is_likely = part->more && (is_full || !is_direct);
+}
+
 bool fuse_append_of(const struct fuse_request *request, struct client_file *file,
                     const struct fuse_write_in *in, bool is_direct, struct client_part *part)
 {
     struct fuse_front *front = request->front;
     struct fiber_mutex *turn = &front->append_turns[hash_u64(request->head.nodeid) % FUSE_WAITED];
     fiber_mutex_lock(turn); /* J1 */
-    const bool does = appends(request, file, in);
+    const struct fuse_write_call call = call_of(request, file, in);
     fiber_mutex_unlock(turn);
+    const bool does = in->flags & O_APPEND ? !(call.flags & RWF_NOAPPEND) : call.flags & RWF_APPEND;
     if (does)
         part->more = may_be_cut(front, in, is_direct);
+    else
+        learn_call(front, in, is_direct, &call, part);
     return does;
 }
 

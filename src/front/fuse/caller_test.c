@@ -79,7 +79,7 @@ static bool appends_with(int flags, bool computes)
     time_t end = time(NULL) + PATIENCE_S;
     while (!computes && fuse_caller_call(&request) != SYS_pwritev2 && time(NULL) < end)
         fiber_sleep(NS_PER_MS);
-    bool appends = fuse_caller_rwf(&request, true) == RWF_APPEND;
+    bool appends = fuse_caller_write(&request, true).flags == RWF_APPEND;
     kill(child, SIGKILL);
     assert_int_equal(waitpid(child, NULL, 0), child);
     close(ends[0]);

@@ -8,7 +8,7 @@
  * Way. Such a call leaves a latch on the inode. It has the inode's lock until it ends. So the latch
  * goes when somebody else is seen to have the lock, or when the same thread makes another call.
  * Most latches go that way, and cost nothing. If somebody has to wait, a visit takes the lock.
- * A recall learns in the same way that an append has had its last part (append.c).
+ * A recall learns in the same way that a write has had its last part (append.c).
  *
  * Invariants.
  * Z1. The write lease stays here while there is a latch (H20 in client/held_recall.c). So the last
@@ -142,7 +142,7 @@ static may_yield void visit_until_appended(struct fuse_front *front, uint64_t in
         fuse_append_await(front, ino);
 }
 
-/* A recall waits for the latch of this inode, or for the end of an append. */
+/* A recall waits for the latch of this inode, or for the end of a call in parts. */
 struct waiter {
     struct list link; /* in front->latch_waiters */
     struct fuse_front *front;

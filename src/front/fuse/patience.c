@@ -507,16 +507,23 @@ enum fuse_lock_state fuse_caller_lock(const struct fuse_request *request, bool b
     return device->has_lock ? device->has_lock(request, by_file) : FUSE_MAY_HAVE_LOCK;
 }
 
-int fuse_caller_rwf(const struct fuse_request *request, bool runs_on)
+struct fuse_write_call fuse_caller_write(const struct fuse_request *request, bool runs_on)
 {
     char text[FUSE_CALLER_TEXT];
     long number;
+    unsigned long count, offset;
     unsigned flags;
-    return call_read(request, runs_on, text) &&
-                   sscanf(text, "%ld %*x %*x %*x %*x %*x %x", &number, &flags) == 2 &&
-                   number == SYS_pwritev2
-               ? (int)flags
-               : 0;
+    if (!call_read(request, runs_on, text) ||
+        sscanf(text, "%ld %*x %*x %lx %lx %*x %x", &number, &count, &offset, &flags) != 4)
+        return (struct fuse_write_call){0};
+    if (number == SYS_write)
+        return (struct fuse_write_call){.buffers = 1, .bytes = count};
+    if (number == SYS_pwrite64)
+        return (struct fuse_write_call){.buffers = 1, .bytes = count, .end = offset + count};
+    if (number != SYS_writev && number != SYS_pwritev && number != SYS_pwritev2)
+        return (struct fuse_write_call){0};
+    return (struct fuse_write_call){.flags = number == SYS_pwritev2 ? (int)flags : 0,
+                                    .buffers = (uint32_t)count};
 }
 
 bool fuse_thread_renames(const struct fuse_request *request)

@@ -39,9 +39,16 @@ may_yield bool fuse_caller_waits_for_ofd(const struct fuse_request *request);
 /* Has that call the lock of the inode whose attributes it asks for? by_file: the kernel has named
  * an open file. */
 may_yield enum fuse_lock_state fuse_caller_lock(const struct fuse_request *request, bool by_file);
-/* The flags of its pwritev2(2): RWF_APPEND, ... 0: it is in another call, or not known.
- * runs_on: perhaps the thread does not wait for the answer. */
-may_yield int fuse_caller_rwf(const struct fuse_request *request, bool runs_on);
+/* The arguments of its write(2), pwritev2(2), ... Each is 0 if it is not known. */
+struct fuse_write_call {
+    int flags; /* RWF_APPEND, ... */
+    uint32_t buffers;
+    uint64_t bytes;
+    uint64_t end; /* in the file */
+};
+/* runs_on: perhaps the thread does not wait for the answer. */
+may_yield struct fuse_write_call fuse_caller_write(const struct fuse_request *request,
+                                                   bool runs_on);
 #ifndef RWF_NOAPPEND
 #define RWF_NOAPPEND 0x20 /* since Linux 6.9 */
 #endif
