@@ -173,15 +173,17 @@ void fuse_await_stores(struct fuse_front *front, uint64_t ino, uint64_t size)
 }
 
 /* Stores are listed in the order of their sending. Later ones could follow each other for ever. */
-void fuse_await_sent_stores(struct fuse_front *front, uint64_t ino)
+bool fuse_await_sent_stores(struct fuse_front *front, uint64_t ino)
 {
     const uint64_t until_ns = env_now_ns() + STORE_NS;
     struct fuse_notice *store;
     fuse_stragglers_await(front, ino, FUSE_SETS_SIZE);
+    const bool waits = store_beyond(front, ino, 0) != NULL;
     while ((store = store_beyond(front, ino, 0)) != NULL && store->until_ns <= until_ns) {
         await_size(fuse_notice_get(store));
         fuse_notice_put(store);
     }
+    return waits;
 }
 
 /* The kernel takes the file to have so many bytes at least. If it did so before, nothing changes,

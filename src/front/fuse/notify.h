@@ -40,8 +40,8 @@ may_yield void fuse_await_open_drops(struct fuse_request *request);
 may_yield bool fuse_send_size(struct fuse_front *front, uint64_t ino, uint64_t size);
 /* Wait until no store of a greater size is on its way to the kernel. */
 may_yield void fuse_await_stores(struct fuse_front *front, uint64_t ino, uint64_t size);
-/* Wait for all stores of the file that are on their way now. */
-may_yield void fuse_await_sent_stores(struct fuse_front *front, uint64_t ino);
+/* Wait for all stores of the file that are on their way now. False: there was none. */
+may_yield bool fuse_await_sent_stores(struct fuse_front *front, uint64_t ino);
 /* Does the kernel have the inode? Unlike fuse_has_inode, this leaves its attributes valid. */
 may_yield bool fuse_knows_inode(struct fuse_front *front, uint64_t ino);
 /* Have it drop those of the inodes that nobody uses, with their names and pages. */

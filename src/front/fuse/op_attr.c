@@ -143,7 +143,8 @@ static may_yield int get_attr(struct fuse_request *request, bool by_file,
         return result;
     struct fuse_front *front = request->front;
     const bool new_rights = !by_file && fuse_rights_at_risk(front, ret_attr);
-    if (new_rights || fuse_tail_shrinks(front, ret_attr) || fuse_tail_is_added(request, ret_attr) ||
+    if (new_rights || fuse_tail_shrinks(front, ret_attr) ||
+        fuse_tail_awaits_call(request, ret_attr) ||
         (fuse_tail_at_risk(front, ret_attr->ino) && fuse_tail_grows(front, ret_attr)))
         return get_attr_guarded(request, by_file, new_rights, ret_attr);
     tell_attr(request, by_file, ret_attr);

@@ -17,6 +17,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "front/fuse/tail.h"
 
 enum { INO_UNKNOWN = -1 };
 
@@ -32,14 +33,15 @@ struct listing {
 };
 
 /* Only a LOOKUP lets the kernel move a directory (moved.c), or has it drop an old ACL or the
- * attributes, or makes a node sure. See also Q4 in valid.c. */
+ * attributes, or makes a node sure. See also Q4 in valid.c, and T7 in tail.c. */
 static bool needs_lookup(const struct fuse_request *request, const struct client_dirent *entry)
 {
     struct fuse_front *front = request->front;
     return (S_ISDIR(entry->mode) && (fuse_valid_is_wary(front) ||
                                      fuse_dir_is_elsewhere(front, entry->ino, request->node))) ||
            fuse_acl_is_old(front, &entry->attr) || fuse_is_losing_name(request, &entry->attr) ||
-           fuse_sure_wants_visit(front, &entry->attr);
+           fuse_sure_wants_visit(front, &entry->attr) ||
+           (S_ISREG(entry->mode) && fuse_tail_withholds(front, &entry->attr));
 }
 
 /* Room for one entry: its fixed parts and name. False: the reply is full. */

@@ -49,6 +49,8 @@
  *     a sendfile or a mapping, which asks nothing.
  * G9. Only a cut lowers the row. So an answer that has waited takes the client's newest size. Else
  *     a visit would bring the old one (G4), and a load would get SIGBUS.
+ * G10. No visit overtakes a store. Its thread would zero the rest of the last page, at any later
+ *     time. The file may have grown again by then.
  *
  * Crash. The next daemon has no rows of sizes, and other files may displace a row. The client then
  * says whether an open file may have been cut (K7 in client/known.c). The last daemon's
@@ -143,6 +145,15 @@ void fuse_note_end(struct fuse_front *front, uint64_t ino, uint64_t end)
         return;
     size->size = MAX(size->size, end);
     size->set = false;
+}
+
+void fuse_note_listed(struct fuse_front *front, const struct wire_attr *attr)
+{
+    struct fuse_size *size = size_row(front, attr->ino);
+    if (size->ino != attr->ino || attr->size <= size->size)
+        return;
+    size->size = attr->size;
+    size->missed = true;
 }
 
 void fuse_note_written(struct fuse_front *front, uint64_t ino, uint64_t end)
@@ -284,8 +295,8 @@ void fuse_note_open(struct fuse_front *front, const struct client_file *file, bo
         fuse_await_drops(front, client_file_ino(file));
     client_file_attr(file, &attr);
     struct fuse_size *size = size_row(front, attr.ino);
-    if (!client_file_only(file)) {               /* a write may be under way */
-        fuse_await_sent_stores(front, attr.ino); /* G8 */
+    if (!client_file_only(file)) {                     /* a write may be under way */
+        (void)fuse_await_sent_stores(front, attr.ino); /* G8 */
         return;
     }
     if (size->ino == attr.ino || told)
@@ -470,6 +481,11 @@ bool fuse_is_cut(struct fuse_front *front, const struct wire_attr *attr)
 
 void fuse_note_visit(struct fuse_front *front, struct wire_attr *attr)
 {
+    uint64_t *forgot_ns = &front->forgot_ns[hash_u64(attr->ino) % FUSE_NAMED];
+    if (fuse_await_sent_stores(front, attr->ino)) { /* G10. The kernel drops this answer then. */
+        *forgot_ns = MAX(*forgot_ns, env_now_ns());
+        fuse_renew_size(front, attr);
+    }
     struct fuse_size *size = size_row(front, attr->ino);
     if (size->ino == attr->ino)
         attr->size = MIN(attr->size, size->size); /* G4 */

@@ -36,10 +36,12 @@ struct fuse_size {
 
 /* The answer to a request has a file's size, and the kernel takes it in any case. */
 may_yield void fuse_note_size(struct fuse_front *front, const struct wire_attr *attr);
-/* The kernel takes a file to reach this far at least: it has written there, or listed the file. */
+/* The kernel takes a file to reach this far at least: it has written there, or made the file. */
 void fuse_note_end(struct fuse_front *front, uint64_t ino, uint64_t end);
 /* The same for a write(2). */
 void fuse_note_written(struct fuse_front *front, uint64_t ino, uint64_t end);
+/* A listing has these attributes of a file that is not open. The kernel may drop them. */
+void fuse_note_listed(struct fuse_front *front, const struct wire_attr *attr);
 /* The size that the kernel has, or is being told. 0 also if that is not known. */
 uint64_t fuse_kernel_size(struct fuse_front *front, uint64_t ino);
 /* The same, without a growth that is under way. */

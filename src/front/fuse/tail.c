@@ -99,8 +99,10 @@ bool fuse_tail_has_writers(struct fuse_front *front, uint64_t ino)
            fuse_size_is_set(front, ino); /* T7 */
 }
 
-bool fuse_tail_is_added(const struct fuse_request *request, const struct wire_attr *attr)
+bool fuse_tail_awaits_call(const struct fuse_request *request, const struct wire_attr *attr)
 {
+    if (fuse_size_is_set(request->front, attr->ino) && fuse_tail_grows(request->front, attr))
+        return true; /* T7, also if the file is not open */
     return !PLANT(FUSE_ROOM_SHOWN_EARLY) &&
            (fuse_latch_is_adding(request) ||
             (has_setter(request->front, attr->ino) &&
@@ -125,7 +127,6 @@ bool fuse_tail_shrinks(struct fuse_front *front, const struct wire_attr *attr)
            fuse_is_cut(front, attr) && !PLANT(FUSE_CUT_UNGUARDED);
 }
 
-/* A listing has no attributes of open files (client/op_readdir.c). */
 bool fuse_tail_withholds(struct fuse_front *front, const struct wire_attr *attr)
 {
     return fuse_tail_grows(front, attr) || fuse_tail_shrinks(front, attr);

@@ -46,8 +46,8 @@ bool fuse_tail_at_risk(struct fuse_front *front, uint64_t ino);
 /* Do programs write it so, and is this size greater than the kernel's? Or may it be smaller? */
 bool fuse_tail_grows(struct fuse_front *front, const struct wire_attr *attr);
 bool fuse_tail_shrinks(struct fuse_front *front, const struct wire_attr *attr);
-/* T12. May that size have room that the kernel is still to add? */
-bool fuse_tail_is_added(const struct fuse_request *request, const struct wire_attr *attr);
+/* T7, T12. May a call still undo that size in the kernel, or have yet to add its room? */
+bool fuse_tail_awaits_call(const struct fuse_request *request, const struct wire_attr *attr);
 /* It grows or shrinks: the kernel must not take these attributes from an answer about a name. */
 bool fuse_tail_withholds(struct fuse_front *front, const struct wire_attr *attr);
 /* The same for the answer to a visit. is_locked: writers are kept out. */
