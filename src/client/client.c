@@ -394,6 +394,13 @@ const struct client_kept *client_kept(const struct client *client)
     return client->options.kept;
 }
 
+struct rpc_identity client_identity(const struct client_kept *kept)
+{
+    return (struct rpc_identity){.secret =
+                                     kept && kept->secret ? kept->secret : env_entropy_u64() | 1,
+                                 .life = kept ? kept->life : 0};
+}
+
 uint64_t client_secret(const struct client *client)
 {
     return rpc_identity(client->rpc)->secret;

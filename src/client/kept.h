@@ -292,5 +292,7 @@ uint32_t client_work_strays(struct client *client, const struct kept_work *kept,
                             struct client_opened ret_opened[KEPT_CALLS]);
 /* An earlier process has closed this file, and may not have told the server. */
 void client_file_forget(struct client *client, const struct client_opened *opened);
+/* For the rpc of this process (P4). kept NULL, or without a secret: a new session. */
+struct rpc_identity client_identity(const struct client_kept *kept);
 
 #endif

@@ -67,7 +67,7 @@ static may_yield int skip_fiber(void *context)
 {
     const struct skip *skip = context;
     struct rpc *rpc;
-    int result = session_rpc(&skip->seeds, 0, &rpc);
+    int result = session_rpc(&skip->seeds, &rpc);
     if (result < 0)
         return not_skipped(skip, result);
     struct map_client *map = NULL;

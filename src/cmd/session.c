@@ -113,7 +113,7 @@ struct order {
 static may_yield int map_start(const struct session_seeds *seeds, struct map_client **ret_map)
 {
     struct rpc *rpc;
-    const int result = session_rpc(seeds, 0, &rpc);
+    const int result = session_rpc(seeds, &rpc);
     return result < 0 ? result : session_follow(seeds, rpc, "", CONNECT_TIMEOUT_NS, ret_map);
 }
 

@@ -104,7 +104,7 @@ static may_yield int take_servers(const struct job *job, uint8_t *bytes, struct 
     struct status_answers answers = {.seeds = &job->seeds,
                                      .samples = true,
                                      .patient = true,
-                                     .refused = session_rpc(&job->seeds, 0, &rpc)};
+                                     .refused = session_rpc(&job->seeds, &rpc)};
     if (answers.refused == 0)
         status_ask(rpc, &answers);
     if (!answers.map)

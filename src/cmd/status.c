@@ -485,7 +485,7 @@ void status_gather(const struct session_seeds *seeds, struct client **client,
 {
     struct rpc *rpc;
     struct status_answers answers = {
-        .seeds = seeds, .patient = true, .client = client, .refused = session_rpc(seeds, 0, &rpc)};
+        .seeds = seeds, .patient = true, .client = client, .refused = session_rpc(seeds, &rpc)};
     if (answers.refused == 0) {
         status_ask(rpc, &answers);
         if (!client)

@@ -50,7 +50,7 @@ static may_yield int port_fiber(void *context)
     struct wire_status_rep reply;
     struct slice tail, samples;
     struct rpc *rpc;
-    int result = session_rpc(NULL, 0, &rpc);
+    int result = session_rpc(NULL, &rpc);
     if (result < 0)
         return result;
     status_ask_all(rpc, &question, 1);

@@ -214,7 +214,7 @@ static may_yield int one_round(const struct job *job)
 static may_yield int top_fiber(void *context)
 {
     struct job *job = context;
-    int result = session_rpc(&job->seeds, 0, &job->rpc); /* then an exit code */
+    int result = session_rpc(&job->seeds, &job->rpc); /* then an exit code */
     for (uint64_t done = 0; result == 0 && (job->rounds == 0 || done < job->rounds); done++)
         result = one_round(job);
     return result;

@@ -324,7 +324,7 @@ static may_yield int trace_run(struct file_job *job)
     struct trace_top top = {0};
     tracer->job = job;
     tracer->json = command_flag(job->line, "json");
-    const int result = session_rpc(&tracer->job->seeds, 0, &tracer->rpc);
+    const int result = session_rpc(&tracer->job->seeds, &tracer->rpc);
     int exit_code = result < 0 ? session_refused(&job->seeds, result) : find_top(tracer, &top);
     if (exit_code == EX_OK)
         exit_code = follow(tracer, &top);

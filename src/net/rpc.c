@@ -26,7 +26,8 @@
  * I6. Requests of one caller are started in the order in which it sent them, even if its connection
  *     broke in between. When a newer connection of the caller has said HELLO, nothing more is taken
  *     from an older one. So a request that was given up and repeated cannot arrive late and undo
- *     what followed.
+ *     what followed. All processes of one session count as one caller. A dead one's requests may
+ *     still be on their way, since its host goes on sending.
  * I7. A request is of the cluster's format level, but to a client at most of the level that its
  *     program knows. A reply is of its request's level (map/level.c).
  *
@@ -41,10 +42,13 @@
 #include "base/mem.h"
 #include "env/level.h"
 
+enum { LIFE_SHIFT = 36 }; /* one process makes fewer connections */
+
 struct rpc *rpc_new(const struct rpc_identity *identity)
 {
     struct rpc *rpc = mem_zalloc(sizeof *rpc);
     rpc->identity = *identity;
+    rpc->connections = identity->life << LIFE_SHIFT; /* I6 */
     if (identity->secret)
         rpc->identity.session = rpc_session_of(identity->secret);
     rpc->levels = (struct rpc_levels){.program = env_level(), .cluster = FORMAT_LEVEL_OLDEST};

@@ -23,6 +23,7 @@ struct rpc_identity {
     uint32_t node;              /* 0: a client */
     uint64_t incarnation;
     uint64_t secret;      /* of a client's session: random, and not 0 */
+    uint64_t life;        /* greater in each process that goes on with the session (I6) */
     uint64_t session;     /* follows from it; with a node's key, any will do without a secret */
     struct net_dial dial; /* how a client connects; one that is far takes no other ways */
 };

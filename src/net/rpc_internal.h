@@ -139,7 +139,7 @@ struct rpc {
     struct rpc_levels levels;
     uint64_t next_request_id;
     uint64_t lane_of;     /* rpc_new_lane */
-    uint64_t connections; /* made to others so far */
+    uint64_t connections; /* the number of the last one that it has made */
     struct rpc_handler handlers[RPC_TYPE_MAX + 1];
     struct htable peers;
     struct htable calls; /* unanswered, by request id */

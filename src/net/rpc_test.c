@@ -128,10 +128,23 @@ static void old_and_new(void *arg)
     world->done = true;
 }
 
+/* The last process has made more connections than the next one. */
+static void dead_and_next(void *arg)
+{
+    struct world *world = arg;
+    struct rpc *dead = caller(5, 9);
+    ping(world, dead);
+    ping(world, rpc_new(&(struct rpc_identity){.incarnation = 1, .session = 5, .life = 1}));
+    ping(world, dead);
+    assert_true(world->served == 2 && world->results[1] == 0 && world->results[2] < 0);
+    world->done = true;
+}
+
 static void test_old_connection(void **state)
 {
     static const int expected[] = {0, 0, 0, -ERR_CONN_LOST, -ERR_CONN_LOST, 0, 0};
     struct world world;
+    world_run(&world, dead_and_next);
     world_run(&world, old_and_new);
     assert_int_equal(world.result_count, ARRAY_COUNT(expected));
     assert_memory_equal(world.results, expected, sizeof expected);

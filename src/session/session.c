@@ -54,15 +54,22 @@ int session_locate(const char *dir, struct demo *ret_demo, const char **ret_addr
     return 0;
 }
 
-int session_rpc(const struct session_seeds *seeds, uint64_t secret, struct rpc **ret_rpc)
+/* kept: may be NULL. */
+static int rpc_of(const struct session_seeds *seeds, const struct client_kept *kept,
+                  struct rpc **ret_rpc)
 {
-    struct rpc_identity identity = {.secret = secret ? secret : env_entropy_u64() | 1};
+    struct rpc_identity identity = client_identity(kept);
     if (seeds)
         identity.cluster = seeds->cluster;
     int result = keys_use();
     if (result == 0)
         *ret_rpc = rpc_new(&identity);
     return result;
+}
+
+int session_rpc(const struct session_seeds *seeds, struct rpc **ret_rpc)
+{
+    return rpc_of(seeds, NULL, ret_rpc);
 }
 
 static struct map_client *map_start(struct rpc *rpc, const struct session_seeds *seeds)
@@ -128,7 +135,7 @@ int session_client(const struct session_seeds *seeds, const char *name, uint64_t
 {
     struct client_kept *kept = options->kept;
     struct rpc *rpc = NULL;
-    int result = session_rpc(seeds, kept ? kept->secret : 0, &rpc);
+    int result = rpc_of(seeds, kept, &rpc);
     if (result < 0)
         return result;
     if (kept)

@@ -45,9 +45,8 @@ struct client_options;
 struct map_client;
 struct rpc;
 /* For a client's connections from the running reactor, with the keys of this user. -ENOKEY: he has
- * none. secret: of the session that goes on; 0: a new one. seeds may be NULL. */
-must_check int session_rpc(const struct session_seeds *seeds, uint64_t secret,
-                           struct rpc **ret_rpc);
+ * none. It has a new session. seeds may be NULL. */
+must_check int session_rpc(const struct session_seeds *seeds, struct rpc **ret_rpc);
 /* Follow the map by such an rpc, and wait for the first one. name, timeout_ns and errors are those
  * of session_client. */
 may_yield must_check int session_follow(const struct session_seeds *seeds, struct rpc *rpc,

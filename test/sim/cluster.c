@@ -451,11 +451,8 @@ bool cluster_is_removed(const struct cluster *cluster, struct map_client *map, u
 struct client *cluster_client_as(struct cluster *cluster, const struct client_options *options,
                                  struct map_client **ret_map)
 {
-    const struct rpc_identity identity = {
-        .cluster = cluster->header.cluster,
-        .incarnation = options->kept ? options->kept->life : 1,
-        .secret = options->kept ? options->kept->secret : env_entropy_u64() | 1,
-    };
+    struct rpc_identity identity = client_identity(options->kept);
+    identity.cluster = cluster->header.cluster;
     struct rpc *rpc = rpc_new(&identity);
     struct net_addr seeds[NET_ADDRS_MAX * CLUSTER_NODES_MAX];
     uint32_t seed_count = 0;
