@@ -2,6 +2,7 @@
 # SPDX-License-Identifier: MIT
 """Of writes that several mounts make to the same bytes at once, one wins as a whole (client/part.c)."""
 import contextlib
+import ctypes
 import itertools
 import mmap
 import multiprocessing
@@ -80,7 +81,7 @@ def kill_daemon(demo):
     wait_for(lambda: not cluster.start_ticks(old), 20, "the end of the daemon", step=0.001)
 
 
-def stalled(tops, slow, flags, write, offset=0, shares=False, before=None):
+def stalled(tops, slow, flags, write, offset=0, shares=False, before=None, stall_s=STALL_S):
     """The last page of the call is of a mapped file whose mount is stopped. The other mount writes meanwhile.
     before: what happens just before that."""
     slow_path, slow_pid = slow
@@ -98,6 +99,7 @@ def stalled(tops, slow, flags, write, offset=0, shares=False, before=None):
         source = os.open(slow_path, os.O_RDONLY)
         data = mmap.mmap(source, SLOW_BYTES, access=mmap.ACCESS_COPY)
         data[:-1] = b"a" * (SLOW_BYTES - 1)
+        data[-1]  # a page that is still being read ahead would stay
         data.madvise(mmap.MADV_DONTNEED, SLOW_BYTES - 1, 1)
         os.posix_fadvise(source, 0, 0, os.POSIX_FADV_DONTNEED)
         os.write(is_ready, b"!")
@@ -116,13 +118,41 @@ def stalled(tops, slow, flags, write, offset=0, shares=False, before=None):
         if before:
             before()
         second = start(write_beside)
-        select.select([done], [], [], STALL_S)
+        select.select([done], [], [], stall_s)
     end(first, "the slow write")
     end(second, "the other mount's write")
     wanted = (b"a" * SLOW_BYTES if write == by_flag else b"") + b"b" * SLOW_BYTES
     check(read(paths[1])[HEAD if write == by_flag else offset:] == wanted,
           f"flags {flags:o}, {write.__name__} at {offset}, {shares=}: another mount has written into a call")
     for fd in ready, is_ready, go, goes, done, is_done, *fds:
+        os.close(fd)
+
+
+def forbid_handles():
+    pr_capbset_drop, cap_dac_read_search = 24, 2
+    ctypes.CDLL(None).prctl(pr_capbset_drop, cap_dac_read_search, 0, 0, 0)
+
+
+def by_name(demo, other, slow):
+    """The visit has no handles, and does not find the writer's descriptor soon (V8 in front/fuse/visit.c)."""
+    with demo.second_mount(name="named", enter=forbid_handles) as top, contextlib.ExitStack() as stack:
+        for _ in range(300):
+            stack.enter_context(open(os.devnull, "rb"))
+        stalled([top, other], slow, os.O_WRONLY, by_pwrite, HEAD, shares=True, stall_s=2 * STALL_S)
+
+
+def disarmed(tops):
+    """A sharer's write takes away the set-id bit that the other mount has just given."""
+    put(f"{tops[0]}/armed", b"")
+    fds = [os.open(f"{top}/armed", os.O_WRONLY) for top in tops[:2]]
+    for fd in fds * 3:
+        os.pwrite(fd, bytes(HEAD), 0)
+    os.fchmod(fds[1], 0o4777)
+    began = time.monotonic()
+    cluster.as_user(65534, [], lambda: {"bytes": os.pwrite(fds[0], bytes(3 * MIB), 0)})()
+    check(time.monotonic() < began + 4, "the write has waited for its own next part")
+    check(os.fstat(fds[1]).st_mode == 0o100777, "the bit is gone")
+    for fd in fds:
         os.close(fd)
 
 
@@ -138,6 +168,9 @@ def test():
         stalled(tops, slow, os.O_WRONLY, by_write, HEAD, shares=True)
         stalled(tops, slow, os.O_WRONLY | os.O_DSYNC, by_pwrite, HEAD + 100, shares=True)
         stalled(tops, slow, os.O_WRONLY, by_pwrite, HEAD, before=lambda: kill_daemon(demo))
+        if os.geteuid() == 0:
+            by_name(demo, tops[1], slow)
+            disarmed(tops)
         for flags in os.O_WRONLY, os.O_RDWR:
             race(tops[:2], flags, by_pwrite, 0, 4 * MIB)
             race(tops, flags, by_write, 0, 4 * MIB)

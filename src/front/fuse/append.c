@@ -27,7 +27,7 @@
  *     waits as in J3. An open in the root may have that lock, and wait for another mount whose
  *     visit is stuck in the same way.
  * J6. All parts of a call come from one thread. So a write by another thread ends the call. So does
- *     a close, an fsync, a lock or a stat by that thread. A visit may go by his descriptor.
+ *     any other call of that thread on the file. A visit may go by his descriptor.
  * J7. A write under the lease alone saves the question to /proc, unless its offset may be an old
  *     end. It may until the kernel surely has the size, and after any append: the parts of a call
  *     count on from the end that the kernel knew at its start.
@@ -137,11 +137,10 @@ void fuse_append_passed(const struct fuse_request *request, const struct client_
     client_parts_end(request->front->client, fuse_ino_at(request->front, place));
 }
 
-/* No write makes these requests for its own file between two parts. */
+/* Between two parts, a write can only fetch its source from a mapping. */
 static bool is_other_call(uint32_t opcode)
 {
-    return opcode == FUSE_FLUSH || opcode == FUSE_FSYNC || opcode == FUSE_GETATTR ||
-           opcode == FUSE_STATX || opcode == FUSE_SETLK || opcode == FUSE_SETLKW;
+    return opcode != FUSE_WRITE && opcode != FUSE_READ;
 }
 
 /* J6. A visit between a close and its RELEASE would keep the mount busy. */

@@ -178,8 +178,8 @@ bool fuse_await_sent_stores(struct fuse_front *front, uint64_t ino)
     const uint64_t until_ns = env_now_ns() + STORE_NS;
     struct fuse_notice *store;
     fuse_stragglers_await(front, ino, FUSE_SETS_SIZE);
-    const bool waits = store_beyond(front, ino, 0) != NULL;
-    while ((store = store_beyond(front, ino, 0)) != NULL && store->until_ns <= until_ns) {
+    const bool waits = store_beyond(front, ino, 0) != NULL && !PLANT(FUSE_STORE_OVERTAKES);
+    while (waits && (store = store_beyond(front, ino, 0)) != NULL && store->until_ns <= until_ns) {
         await_size(fuse_notice_get(store));
         fuse_notice_put(store);
     }

@@ -565,6 +565,7 @@ int fuse_drop_set_id(struct fuse_request *request, const struct client_file *fil
     fuse_caller_disarms(request, &set);
     if (client_mode_disarmed(&set, &attr) == attr.mode)
         return 0;
+    client_parts_end(request->front->client, attr.ino); /* this recalls a shared lease */
     int result = client_setattr(request->front->client, &request->cred, attr.ino, &set, &attr);
     if (result == 0) /* a write tells the kernel of no new mode */
         fuse_forget_attr(request, attr.ino);

@@ -42,6 +42,8 @@
  * V6. The visits of an inode have different names. Linux would merge their lookups.
  * V7. A visit keeps the file system alive after an unmount. So one that nobody waits for does not
  *     wait long for servers. It is *given up* then. Nobody joins it, and V2 does not count it.
+ * V8. A visit that passes asks no server for a file that the client knows. It may serve a recall,
+ *     and a sharer's question would wait for that recall. The kernel drops its attributes anyway.
  *
  * Crash. The next daemon has another secret, so it refuses both requests, and the lock is free.
  * It first waits for a visit that may be bringing a size (stragglers.c).
@@ -635,6 +637,16 @@ static may_yield int look_up_for_read(struct fuse_request *request, struct fuse_
     return reply_file(request, &attr, visit->purpose == LOOKS && attr.size <= visit->end);
 }
 
+/* V8 */
+static bool has_attr(const struct fuse_visit *visit, struct wire_attr *ret_attr)
+{
+    if (visit->purpose != PASSES)
+        return false;
+    *ret_attr = (struct wire_attr){.ino = visit->ino};
+    client_show(visit->front->client, ret_attr);
+    return S_ISREG(ret_attr->mode);
+}
+
 int fuse_visit_lookup(struct fuse_request *request, struct fuse_visit *visit)
 {
     if (visit->dir)
@@ -643,7 +655,7 @@ int fuse_visit_lookup(struct fuse_request *request, struct fuse_visit *visit)
         return look_up_for_read(request, visit);
     struct wire_attr attr;
     visit->refs++;
-    int result = ask_attr(request, visit, &attr);
+    int result = has_attr(visit, &attr) ? 0 : ask_attr(request, visit, &attr);
     if (result == 0 && !takes_lock(visit) && visit->users > 0) {
         fuse_visit_awaits_drops(request->front, visit->ino);
         fuse_renew_size(request->front, &attr);
