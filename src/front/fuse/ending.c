@@ -20,8 +20,7 @@
  * Crash. Doubtful calls are noted in the kept memory, so the next daemon goes on with them.
  *
  * Limits. Some kernels from 6.19 to 7.1 take no lock for a name that they lack. A call then counts
- * as ended when the probe is sent. Calls beyond FUSE_DOUBTS end with their daemon. Each of them is
- * the last one of its thread and of its directory. */
+ * as ended when the probe is sent. The next daemon knows of FUSE_DOUBTS calls at most. */
 #include "front/fuse/ending.h"
 
 #include "base/mem.h"

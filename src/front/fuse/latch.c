@@ -64,7 +64,8 @@ bool fuse_latch_is_adding(const struct fuse_request *request)
 void fuse_latch_has_added(const struct fuse_request *request)
 {
     struct fuse_latch *row = row_of(request->front, request->head.nodeid);
-    row->adds = row->adds && row->ino != request->head.nodeid;
+    if (row->ino == request->head.nodeid)
+        row->adds = false;
 }
 
 static void unlatch(struct fuse_front *front, uint64_t ino)

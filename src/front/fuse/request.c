@@ -353,9 +353,10 @@ void fuse_entry_encode(struct fuse_request *request, struct slice name,
     *ret_entry = (struct fuse_entry_out){.nodeid = fuse_node_of(request->front, attr->ino)};
     client_past_hold(client, attr->ino);
     *fuse_named_ns(request->front, attr->ino) = env_now_ns();
+    /* LOOKUP and LINK note the size themselves. */
     if (request->head.opcode == FUSE_READDIRPLUS)
         fuse_note_listed(request->front, attr);
-    else if (request->head.opcode != FUSE_LOOKUP && request->head.opcode != FUSE_LINK) /* they do */
+    else if (request->head.opcode != FUSE_LOOKUP && request->head.opcode != FUSE_LINK)
         fuse_note_end(request->front, attr->ino, attr->size);
     duration_encode(name_ns, &ret_entry->entry_valid, &ret_entry->entry_valid_nsec);
     if (request->head.opcode == FUSE_TMPFILE) /* an overlay goes on by this name, which is none */

@@ -19,8 +19,8 @@
  * dropped. If programs write the file, another visit keeps them out meanwhile.
  *
  * Any answer may be dropped for a recall that comes after it. So other new rights come by a visit,
- * too, but only by a handle. Without one, recalls wait for ANSWER_LATE_NS. So they do after a
- * question about a file without a row. Nobody knows whether its rights are new.
+ * too, but only by a handle. Without one, recalls wait for ANSWER_LATE_NS. They also wait
+ * after a question about a file without a row, since its rights may be new.
  *
  * No notification tells a smaller size. A read finds the end (short_read.c), and stat(2) gets our
  * answer. But lseek(SEEK_END) would give the old end. So before the first one after a cut, a visit
@@ -59,9 +59,10 @@
  * Limits. That lseek may give the old end if its answer is dropped, and no visit is possible, or
  * /proc does not show the call. G7 gives up if its visit waits for the lock of the root.
  * Without a visit, one check of rights may go by old ones.
- * It takes a thread that stands still. So it does if the file had no row. All checks go by old
- * rights while a write that makes the file longer stands still, if the lock was not awaited (T5 in
- * tail.c): the kernel drops the visit's answer, too.
+ * So it may if the file had no row. All checks do while a write that makes the file longer stands
+ * still, if the lock was not awaited (T5 in tail.c): the kernel drops the visit's answer, too.
+ * G9 fails for a READ that writes overtake again and again (E5 in short_read.c). Two faults with
+ * files that are not open are known (docs/roadmap.md).
  *
  * Not here. What the kernel zeroes in its pages because its size is old (tail.c). The rights of
  * other kinds of inodes (rights.c). */
