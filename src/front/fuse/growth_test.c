@@ -92,11 +92,6 @@ static void same_size_body(void)
     CHECK(fuse_size_is_set(&test.front, test.ino));
 }
 
-static enum fuse_lock_state has_no_lock(const struct fuse_request *request, bool by_file)
-{
-    return FUSE_HAS_NO_LOCK;
-}
-
 /* The question takes the inode's lock, so the call has ended. */
 static void closed_file_body(void)
 {

@@ -311,11 +311,6 @@ static void chmod_fiber(void *arg)
     unlock();
 }
 
-static enum fuse_lock_state has_no_lock(const struct fuse_request *request, bool by_file)
-{
-    return FUSE_HAS_NO_LOCK;
-}
-
 /* T7. The file grows while a chmod tells the kernel a size. Nobody writes here. */
 static void setters_body(void)
 {
@@ -528,8 +523,8 @@ static void reopen_body(void)
     CHECK(test.keeps);
 }
 
-/* The same for a file without a row. */
-static void rowless_body(void)
+/* The same for a file without a row. overtake: why the kernel drops the answer. */
+static void check_rowless(void (*overtake)(void))
 {
     const struct fuse_open_in open = {.flags = O_RDONLY};
     begin();
@@ -537,25 +532,26 @@ static void rowless_body(void)
     kernel_close();
     other_mount_resizes(9000);
     displace();
-    recall();
+    overtake();
     CHECK(kernel_ask_in_vain(0) == 0);
     kernel_send(FUSE_OPEN, test.ino, &open, sizeof open);
     CHECK(test.size == 9000);
 }
 
-/* And for the first question to a next daemon. The last one may have had the kernel forget. */
+/* The last daemon may have had the kernel forget. */
+static void resume(void)
+{
+    test.front.resumed_ns = env_now_ns();
+}
+
+static void rowless_body(void)
+{
+    check_rowless(recall);
+}
+
 static void resumed_body(void)
 {
-    const struct fuse_open_in open = {.flags = O_RDONLY};
-    begin();
-    kernel_create(0);
-    kernel_close();
-    other_mount_resizes(9000);
-    displace();
-    test.front.resumed_ns = env_now_ns();
-    CHECK(kernel_ask_in_vain(0) == 0);
-    kernel_send(FUSE_OPEN, test.ino, &open, sizeof open);
-    CHECK(test.size == 9000);
+    check_rowless(resume);
 }
 
 /* A recall leaves the kernel time for an answer whose rights may be new. */

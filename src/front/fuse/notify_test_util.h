@@ -158,6 +158,11 @@ static void unlock(void)
     waitq_wake_all(&test.unlocked);
 }
 
+static inline enum fuse_lock_state has_no_lock(const struct fuse_request *request, bool by_file)
+{
+    return FUSE_HAS_NO_LOCK;
+}
+
 static int64_t kernel_visit(struct fuse_device *self, const struct fuse_errand *errand)
 {
     const char *name = errand->name, *attribute = errand->attribute;
